@@ -3,6 +3,7 @@ import Foundation
 import OperatorTools
 import SpineClient
 import Synchronization
+import Primitives
 
 /// How the cluster is reached. The same for every verb that talks to one.
 struct ConnectionOptions: ParsableArguments, Sendable {
@@ -70,6 +71,11 @@ struct ConnectionOptions: ParsableArguments, Sendable {
         throw ValidationError(
             "this command does not use the current context (\(selection.name)); "
                 + "name its cluster with --context NAME or --endpoints")
+    }
+
+    /// Whether an option, the environment or a context says which cluster is meant.
+    func hasCluster() throws -> Bool {
+        try namedEndpoints ?? selection()?.context[.endpoints] != nil
     }
 
     /// The options, completed from the environment and the context.

@@ -1,3 +1,4 @@
+import BackupRepository
 import Primitives
 
 /// The totals of a reconciliation (docs/reference/recovery.md). It names no record, so a signed report can hold it.
@@ -112,6 +113,14 @@ package struct Account: Codable, Equatable, Sendable {
             if !own.isEmpty { changeCounts[state.rawValue] = own.count }
             changes += own.prefix(Self.changesMax - changes.count)
         }
+    }
+
+    /// Rejects the counts of an edited file, which could overflow or cancel each other out.
+    package func requireSoundCounts(in name: String) throws(BackupProblem) {
+        let counts: [Int] = Array(records.values) + changeCounts.values + [honest]
+        guard !counts.allSatisfy((0..<1 << 48).contains) else { return }
+        throw BackupProblem(
+            .malformed, object: name, "its account has an impossible count; put the original back")
     }
 
     /// Records and administrative changes together.

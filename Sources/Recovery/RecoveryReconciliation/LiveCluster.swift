@@ -59,10 +59,6 @@ package final class LiveCluster: ReconciledCluster {
             policy.recordPolicy = response.recordPolicy
             return policy
         }
-        if try await client.upgradeStatus().level < 5 {
-            survey.notes.append(
-                "below cluster level 5, a member may report a revert's write as a client's")
-        }
         return survey
     }
 

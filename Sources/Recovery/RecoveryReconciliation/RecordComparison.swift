@@ -212,7 +212,7 @@ final class RecordComparison {
         task.scope.recovered.map { Authorship.Origin(version).time > $0 } == true
     }
 
-    /// It does not matter who has written the right content, and members of release 0.4.0 do not mark a revert's writes.
+    /// It does not matter who has written the right content.
     private func isRecovered(_ history: RecordHistory, as version: RecordVersion?) -> Bool {
         history.isChanged && history.taint == nil && history.isExpected(version)
     }

@@ -31,9 +31,10 @@ import Testing
 
     private func later() async throws -> LaterTransactions {
         try await archive.segment()
-        return try await LaterTransactions(
-            after: clean, in: try await archive.chain(), identities: [archive.identity],
-            workspace: quiet)
+        return try await LaterReader(
+            identities: [archive.identity],
+            workspace: quiet
+        ).transactions(after: clean, in: try await archive.chain())
     }
 
     /// The values of the keys afterwards, and the listed keys.
@@ -151,7 +152,8 @@ import Testing
             #expect(throws: BackupProblem.self) { try Exclusions(list: unknown).requireResolved() }
         }
         let named = try await Exclusions(list: "default@4").resolved(
-            in: try await archive.chain(), identities: [archive.identity], workspace: quiet)
+            in: try await archive.chain(),
+            reader: LaterReader(identities: [archive.identity], workspace: quiet), workspace: quiet)
         #expect(named.rules.map(\.from) == [commits[1]])
     }
 

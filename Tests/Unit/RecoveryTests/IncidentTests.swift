@@ -177,8 +177,9 @@ import Testing
             identities: [archive.identity], workspace: quiet
         ).forecast()
         #expect(account.gaps.map(\.reason) == [warning])
-        let later: LaterTransactions = try await LaterTransactions(
-            after: clean, in: chain, identities: [archive.identity], workspace: quiet)
+        let later: LaterTransactions = try await LaterReader(
+            identities: [archive.identity], workspace: quiet
+        ).transactions(after: clean, in: chain)
         #expect(later.gaps.map(\.reason) == [warning])
     }
 }

@@ -26,9 +26,8 @@ import Testing
         -> LaterTransactions
     {
         let (chain, identities) = (try await archive.chain(trust), [archive.identity])
-        return try await LaterTransactions(
-            after: try await RestorePlan(target, in: chain, identities: identities), in: chain,
-            identities: identities, workspace: quiet)
+        return try await LaterReader(identities: identities, workspace: quiet).transactions(
+            after: try await RestorePlan(target, in: chain, identities: identities), in: chain)
     }
 
     /// Negative if untrusted.
@@ -58,10 +57,38 @@ import Testing
         let (chain, identities) = (try await archive.chain(), [archive.identity])
         let plan = try await RestorePlan(target, in: chain, identities: identities)
         archive.bucket.reads.store(0, ordering: .relaxed)
-        let later = try await LaterTransactions(
-            after: plan, in: chain, identities: identities, workspace: quiet)
+        let later = try await LaterReader(identities: identities, workspace: quiet).transactions(
+            after: plan, in: chain)
         let reads = archive.bucket.reads.load(ordering: .relaxed)
         #expect(later.count == 0 && later.gaps.isEmpty && reads == 1)
+    }
+
+    @Test func oneWalkServesEveryLaterStartUntilTheArchiveGrows() async throws {
+        let reader = LaterReader(identities: [archive.identity], workspace: quiet)
+        var chain: Chain = try await archive.chain()
+        func found(after seconds: Int64, through horizon: UTCTime? = nil) async throws -> [Int64] {
+            try await revisions(
+                reader.transactions(
+                    after: epoch.adding(seconds: seconds), in: chain, through: horizon))
+        }
+        #expect(try await found(after: 1) == [3, 4, 5])
+        archive.bucket.reads.store(0, ordering: .relaxed)
+        #expect(try await found(after: 1) == [3, 4, 5])
+        #expect(try await found(after: 3) == [5])
+        #expect(
+            try await revisions(
+                reader.transactions(after: epoch.adding(seconds: 1), in: chain, only: [.fhir]))
+                == [])
+        let reads: Int = archive.bucket.reads.load(ordering: .relaxed)
+        #expect(reader.walks == 1 && reads == 0)
+
+        let end: UTCTime = archive.shard.now
+        try archive.shard.change([put("a", [6])], by: "ann")
+        try await archive.segment()
+        chain = try await archive.chain()
+        #expect(try await found(after: 3, through: end) == [5] && reader.walks == 1)
+        #expect(try await found(after: 3) == [5, 6] && reader.walks == 2)
+        #expect(try await found(after: 2) == [4, 5, 6] && reader.walks == 3)
     }
 
     @Test func manifestsAfterTheBreakInAreUntrusted() async throws {

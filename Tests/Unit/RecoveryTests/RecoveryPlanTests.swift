@@ -88,6 +88,63 @@ import Testing
         #expect(try await planner.impact(of: plan).summary.changes == 1)
     }
 
+    /// The exclusion's look-up, the count of the later writes, the replay's dry run and the impact all need them.
+    @Test(arguments: [RecoveryPlan.Method.restore, .revert])
+    func aPlanWalksTheLaterTransactionsOnce(method: RecoveryPlan.Method) async throws {
+        let archive = try Archive()
+        try await archive.point()
+        for (value, actor): (UInt8, String) in [(1, "gp"), (2, "gp"), (3, "thief"), (4, "gp")] {
+            try archive.shard.change([put("k\(value)", [value])], by: actor)
+            try await archive.segment()
+        }
+        let planner = ArchivePlanner(
+            try await archive.chain(), identities: [archive.identity],
+            excluding: try Exclusions(list: "default@4"), workspace: quiet)
+        let plan: RecoveryPlan = try await planner.plan(method, cluster: "1", repository: "backups")
+        #expect(try await planner.impact(of: plan).summary.changes == 1)
+        #expect(planner.reader.walks == 1)
+        #expect(
+            plan.warnings.contains { $0.contains("may lack the source's writes") }
+                == (method == .restore))
+        try plan.requireRunnable()
+    }
+
+    @Test func anEditedPlanIsRefusedWithItsFault() throws {
+        let edits: [(String, (inout RecoveryPlan) -> Void)] = [
+            ("after its end", { $0.until = at(10) }),
+            ("does not start after", { $0.exclusions = [.init()] }),
+            ("does not start after", { $0.clean = at(500) }),
+            ("lacks its keyspace", { $0.exclusions[0].revision = 7 }),
+            ("reverts nothing", { $0.exclusions = [] }),
+            ("hash of its replay", { $0.method = .restore }),
+        ]
+        try plan().requireRunnable()
+        for (fault, edit) in edits {
+            var edited: RecoveryPlan = try plan()
+            edit(&edited)
+            let refusal = #expect(throws: BackupProblem.self) { try edited.requireRunnable() }
+            #expect(refusal?.description.contains(fault) == true)
+        }
+    }
+
+    @Test func editedProgressNeitherSkipsAStepNorOverflows() async throws {
+        try await withDirectory { path in
+            let (directory, plan) = (RecoveryDirectory(path), try plan())
+            var report = try RecoveryReport(plan)
+            (report.steps, report.account) = ([.init(.revert, "")], Account(isForecast: false))
+            try directory.save(report, as: .progress)
+            #expect(try directory.progress(of: plan)?.remaining.first == .verify)
+            let text = String(decoding: try directory.read(.progress), as: UTF8.self)
+            for (old, new) in [
+                (#""step" : "revert""#, #""step" : "verify""#),
+                (#""honest" : 0"#, #""honest" : \#(Int.max)"#),
+            ] {
+                try directory.write(Bytes(text.replacing(old, with: new).utf8), to: .progress)
+                #expect(throws: BackupProblem.self) { try directory.progress(of: plan) }
+            }
+        }
+    }
+
     @Test func damageThatWouldStayIsRefusedOrNamed() throws {
         #expect(
             try incident(given: [rule("theif")]).warnings.first?.hasPrefix("not excluded") == true)
@@ -141,16 +198,14 @@ import Testing
         #expect(throws: BackupProblem.self) { try forged.clusterApprovalRequest() }
     }
 
-    @Test func aRevertOfVersionOneReplaysTheWritesBetweenItsPeriods() throws {
+    @Test func aPlanOfVersionOneKeepsItsStepsAndIsNotRun() throws {
         var exact = try plan([rule("a", 100), rule("b", 100)])
         var several = try plan([rule("a", 100, 200), rule(nil, 300, 1_000)])
         (exact.formatVersion, several.formatVersion) = (1, 1)
         #expect(exact.steps == [.revert, .verify, .backups])
-        #expect(several.revert.exclusions == nil)
         #expect(several.steps.contains(.replay))
-        #expect(several.reverted.from == at(100))
-        #expect(several.reverted.to == at(900))
-        #expect(several.reverted.actors.isEmpty)
+        let refusal = #expect(throws: BackupProblem.self) { try exact.requireRunnable() }
+        #expect(refusal?.description.contains("make a new plan") == true)
     }
 
     @Test func anApprovalCoversOnePlanByOneKeyUntilItExpires() throws {

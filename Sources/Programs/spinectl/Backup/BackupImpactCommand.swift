@@ -11,7 +11,7 @@ struct BackupImpactCommand: AsyncParsableCommand {
         commandName: "impact",
         abstract: "List what a restore or revert would undo, by patient and organisation.",
         discussion:
-            "Give the target of a restore, or the --from and --to of a revert. It reads only the repository.",
+            "Give the target of a restore, or the --from and --to of a revert. It changes nothing. For a revert, it fails unless the archive provably has every write of the period.",
         examples: [
             #"""
             spinectl backup impact --to-time 2026-03-01T09:30:00Z --out impact \
@@ -78,7 +78,7 @@ struct BackupImpactCommand: AsyncParsableCommand {
     func run() async throws {
         try await reportingFailures {
             if let out { try ImpactReport.create(out) }
-            let report = try await report()
+            let (report, late) = try await report()
             if let out { try report.write(into: out) }
             let limit = Int(clamping: limit ?? 1_000)
             if csv {
@@ -88,30 +88,33 @@ struct BackupImpactCommand: AsyncParsableCommand {
             } else {
                 try printTable(report, limit: limit)
             }
+            if let late { throw BackupProblem(.unreachable, "the list is not final: \(late)") }
+            if csv, let unproved = report.summary.unproved { complain(unproved) }
         }
     }
 
-    private func report() async throws -> ImpactReport {
+    private func report() async throws -> (ImpactReport, LateWrites?) {
         var scope = try selection.selection(repository.connection)
         scope.actors = actors.filter
         scope.allowsPartialTransactions = allowPartialTransactions
         scope.requiresWholeTransactions = wholeTransactions
         let backups = try await trust.reader(at: repository.location)
         let start = from ?? (target.point == nil ? target.toTime : nil)
-        let chain = try await backups.chain(for: start.map { Chain.Period(from: $0, to: nil) })
+        let asksCluster: Bool =
+            try repository.repository == nil || repository.connection.hasCluster()
+        let (chain, late) = try await LateWrites.awaitProof(
+            through: to, reading: start.map { Chain.Period(from: $0, to: nil) },
+            of: to == nil ? nil : scope.keyspace,
+            from: backups, on: asksCluster ? repository.connection : nil)
+        let reader = LaterReader(backups)
         let excluded = try await exclusions.exclusions.resolved(
-            in: chain, identities: backups.identities, workspace: backups.workspace)
+            in: chain, reader: reader, workspace: backups.workspace)
         var undoing = ImpactOperation.Undoing.restore(
             target.target, point: target.point, excluding: excluded)
-        if let from, let to {
-            undoing = .revert(from...to, only: nil)
-            let focused = chain.focused(on: scope.keyspace.map { [$0] })
-            if let late = LateWrites(through: to, in: focused) {
-                backups.workspace.warn(late.description)
-            }
-        }
-        return try await ImpactOperation(undoing, scope: scope).run(
-            in: chain, identities: backups.identities, workspace: backups.workspace)
+        if let from, let to { undoing = .revert(from...to, only: nil) }
+        let report = try await ImpactOperation(undoing, scope: scope).run(
+            in: chain, reader: reader, workspace: backups.workspace)
+        return (report, late)
     }
 
     private func printTable(_ report: ImpactReport, limit: Int) throws {
@@ -142,6 +145,7 @@ struct BackupImpactCommand: AsyncParsableCommand {
                 ? "no organisation is known for \(totals.unassigned.counting("change")) to patients' records"
                 : nil,
             summary.gaps.isEmpty ? nil : "the list is incomplete, because the archive has gaps",
+            summary.unproved,
         ]
         try output.print(
             columns: rows.isEmpty

@@ -86,7 +86,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
             let result = try await revert.run(
                 from: try await trust.reader(at: repository.location), on: repository.connection)
             try print(result)
-            guard dryRun || result.lateWrites?.settled == nil else {
+            guard dryRun || result.lateWrites == nil else {
                 throw BackupProblem(
                     .unreachable,
                     "the archived writes of the period are undone, but others may remain; see the warning"

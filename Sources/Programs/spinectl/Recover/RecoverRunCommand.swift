@@ -119,7 +119,7 @@ struct RecoverRunCommand: AsyncParsableCommand {
         report = try RecoveryReport(decoding: signed.content, named: directory[.report])
         if report.account == nil {
             complain(
-                "warning: a plan of version 1 is not reconciled with the archive; run `spinectl recover check`"
+                "warning: a plan of version 1 was not reconciled with the archive; run `spinectl recover check`"
             )
         }
         try output.print(

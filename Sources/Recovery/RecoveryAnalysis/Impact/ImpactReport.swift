@@ -42,6 +42,8 @@ package final class ImpactReport {
         package var kept = 0
         package var kinds: [String: Int] = [:]
         package var gaps: [LaterTransactions.Gap] = []
+        /// The writes that the archive, and so the list, may lack at its end; nil if it provably has all.
+        package var unproved: String?
     }
 
     /// In both sorters, a fact precedes the lines that need it.

@@ -17,7 +17,7 @@ extension Exclusions {
     ///
     /// - Parameter cluster: its audit log is read as well as the repository's copy, which may lag.
     package func resolved(
-        in chain: Chain, identities: [AgeIdentity], cluster: SpineClient? = nil,
+        in chain: Chain, reader: LaterReader, cluster: SpineClient? = nil,
         workspace: Workspace
     ) async throws -> Exclusions {
         let resolver = ExclusionResolver(self, workspace: workspace)
@@ -27,10 +27,7 @@ extension Exclusions {
         }
         let later: LaterTransactions
         do {
-            // The caller's own reading of the archive warns of the gaps.
-            later = try await LaterTransactions(
-                after: start, in: chain, identities: identities,
-                workspace: Workspace(scratch: workspace.scratch) { _ in })
+            later = try await reader.transactions(after: start, in: chain, warnsOfGaps: false)
         } catch let problem as BackupProblem
             where problem.kind != .wrongKey && (try? requireResolved()) != nil
         {
@@ -38,7 +35,7 @@ extension Exclusions {
             return self
         }
         return try await resolver.resolve(among: later.forEach) { filter, visit in
-            try await Self.searchAudit(filter, chain, identities, cluster, visit)
+            try await Self.searchAudit(filter, chain, reader.identities, cluster, visit)
         }
     }
 

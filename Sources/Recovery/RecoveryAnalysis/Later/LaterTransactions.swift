@@ -1,4 +1,3 @@
-import BackupRepository
 import Cryptography
 import Primitives
 import RecordModel
@@ -40,36 +39,22 @@ package final class LaterTransactions {
     /// The restore, for readers that also need the records which no later transaction has changed.
     package let origin: (plan: RestorePlan, chain: Chain, identities: [AgeIdentity])
     private let sorted: TransactionSorter
+    /// `sorted` may be that of a walk which began earlier, or read more keyspaces.
+    private let isWanted: (UTCTime, KeyspaceID) -> Bool
 
-    /// Warns of each gap.
-    ///
-    /// - Parameters:
-    ///   - chain: the plan's. Manifests beyond its period or its trusted time are read from its repository.
-    ///   - keyspaces: whole keyspaces; nil for all.
-    package init(
-        after plan: RestorePlan, in chain: Chain, only keyspaces: [KeyspaceID]? = nil,
-        identities: [AgeIdentity], workspace: Workspace
-    ) async throws {
-        // A wrong --identity is the operator's mistake, and no gap.
-        _ = try SealedDetails(opening: try await chain.manifest(of: plan.point), with: identities)
-        let walk = LaterWalk(after: plan, in: chain, only: keyspaces, identities, workspace)
-        try await walk.run()
+    /// - Parameter walk: has run, or has adopted another.
+    init(
+        _ walk: LaterWalk, after plan: RestorePlan, in chain: Chain, only keyspaces: [KeyspaceID]?,
+        identities: [AgeIdentity]
+    ) throws {
         origin = (plan, chain, identities)
         complete = walk.complete
         (start, end, gaps, sorted) = (plan.time, walk.end, walk.gaps, walk.sorted)
         (deleted, recreated) = walk.replacedKeyspaces
-        (count, untrustedCount) = try sorted.counts()
-        for gap in gaps { workspace.warn("\(gap)") }
-    }
-
-    package convenience init(
-        after time: UTCTime, in chain: Chain, only keyspaces: [KeyspaceID]? = nil,
-        identities: [AgeIdentity], workspace: Workspace
-    ) async throws {
-        let plan = try await RestorePlan(
-            .time(time), in: chain.focused(on: keyspaces), identities: identities)
-        try await self.init(
-            after: plan, in: chain, only: keyspaces, identities: identities, workspace: workspace)
+        isWanted = { [surplusEnd = walk.surplusEnd] time, group in
+            surplusEnd.map { time > $0 } ?? true && keyspaces?.contains(group.whole) ?? true
+        }
+        (count, untrustedCount) = try sorted.counts(where: isWanted)
     }
 
     /// The FHIR bases as the restore has them.
@@ -86,6 +71,14 @@ package final class LaterTransactions {
 
     /// In timestamp order across all keyspaces. It may be called again.
     package func forEach(_ body: (ArchivedTransaction) async throws -> Void) async throws {
-        try await sorted.forEach(body)
+        var last = UTCTime(microseconds: 0)
+        try await sorted.forEach { transaction in
+            // A replay in another order would leave a record at an earlier version.
+            precondition(
+                last <= transaction.time,
+                "a transaction of \(transaction.time) follows one of \(last)")
+            last = transaction.time
+            if isWanted(transaction.time, transaction.keyspace) { try await body(transaction) }
+        }
     }
 }

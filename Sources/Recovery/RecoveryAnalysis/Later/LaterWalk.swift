@@ -8,7 +8,9 @@ import RecoveryRestore
 /// Collects the versions that follow a restore: first from the trusted manifests, then from the others. An untrusted
 /// manifest can therefore add versions, but cannot change or hide trusted ones.
 final class LaterWalk {
-    let sorted: TransactionSorter
+    private(set) var sorted: TransactionSorter
+    /// `sorted` is an earlier walk's, and has transactions up to this time that are not this walk's.
+    private(set) var surplusEnd: UTCTime?
     private(set) var gaps: [LaterTransactions.Gap] = []
     private(set) var end: UTCTime
 
@@ -33,6 +35,10 @@ final class LaterWalk {
     private var hasReadSpan = false
     /// The cause of the next gap.
     private var damage: String?
+    /// Some manifest was skipped, or a point's history stood in for segments.
+    private var hasSkipped = false
+    /// As far as the archive was read, with the untrusted ones.
+    private var manifests: [Chain.Entry] = []
 
     init(
         after plan: RestorePlan, in chain: Chain, only keyspaces: [KeyspaceID]?,
@@ -75,6 +81,51 @@ final class LaterWalk {
             try await follow(chain, isTrusted: false)
         }
         noteUnreadEnd(of: chain)
+        manifests = chain.entries
+    }
+
+    /// Takes the result of an earlier walk, if that provably has what `run` would find.
+    ///
+    /// - Parameter horizon: the caller ignores later transactions; nil if it needs all.
+    func adopt(_ other: LaterWalk, through horizon: UTCTime?) async throws -> Bool {
+        let known: UInt64 = other.manifests.last?.sequence ?? 0
+        let added: [Chain.Entry] = planChain.entries.filter { $0.sequence > known }
+        guard plan.point.sha256 == other.plan.point.sha256,
+            plan.allowsPartialTransactions == other.plan.allowsPartialTransactions,
+            plan.cutTime == plan.time, other.plan.cutTime == other.plan.time,
+            plan.cutRevision == nil, other.plan.cutRevision == nil,
+            added.isEmpty
+                || horizon.map({ $0 <= other.complete && !Self.has(added, writesThrough: $0) })
+                    == true
+        else { return false }
+        let isSameStart: Bool =
+            plan.time == other.plan.time
+            && plan.segments.last?.sha256 == other.plan.segments.last?.sha256
+        if !isSameStart || keyspaces != other.keyspaces {
+            guard other.keyspaces == nil, other.gaps.isEmpty, other.damage == nil,
+                !other.hasSkipped,
+                other.plan.time <= plan.time, plan.time <= other.complete
+            else { return false }
+        }
+        if !isSameStart {
+            // The time alone must tell the restored versions from the later ones.
+            let next: UInt64 =
+                plan.segments.last.map { $0.sequence + 1 } ?? plan.point.archiveFrom ?? 0
+            guard
+                !Self.has(other.manifests.filter { $0.sequence >= next }, writesThrough: plan.time),
+                other.sorted.firstUntrusted.map({ $0 > plan.time }) ?? true
+            else { return false }
+            if !trimmed.isEmpty { _ = try await restoredReach() }
+            guard omissions.isEmpty else { return false }
+            surplusEnd = plan.time
+        }
+        (sorted, gaps, last) = (other.sorted, other.gaps, other.last)
+        (end, complete) = (other.end, other.complete)
+        return true
+    }
+
+    private static func has(_ entries: [Chain.Entry], writesThrough time: UTCTime) -> Bool {
+        entries.contains { $0.kind == .segment && $0.firstWrite.map { $0 <= time } == true }
     }
 
     private func rest(trusting trust: Trust) async throws -> Chain {
@@ -125,6 +176,7 @@ final class LaterWalk {
         let hasGap = complete < span.start
         var lost: [String: String] = [:]
         if hasGap {
+            hasSkipped = true
             for name in names(of: last.parts.filter { isAbsent($0, from: span.point) }) {
                 lost[name] = "the next recovery point lacks the keyspace"
             }

@@ -11,6 +11,8 @@ package final class TransactionSorter {
     private let sorter: ExternalSorter
     /// A larger transaction is given out in pieces. Only range deletions and the ends of leases get so large.
     private let pieceBytes: Int
+    /// The time of the earliest untrusted version.
+    private(set) var firstUntrusted: UTCTime?
 
     package init(scratch: String, pieceBytes: Int = 64 << 20) {
         sorter = ExternalSorter(scratch: scratch)
@@ -22,6 +24,12 @@ package final class TransactionSorter {
     )
         throws
     {
+        precondition(
+            previous.map { $0.key == row.key } ?? true,
+            "revision \(row.modRevision) of \(keyspace) was given another record's predecessor")
+        if !isTrusted {
+            firstUntrusted = min(firstUntrusted ?? Self.time(of: row), Self.time(of: row))
+        }
         var key = ByteWriter()
         key.writeRaw(ExternalSorter.ordered(row.microseconds))
         key.writeRaw(ExternalSorter.ordered(UInt64(try row.decoded().timestamp.logical)))
@@ -48,13 +56,24 @@ package final class TransactionSorter {
         return (head[..<end], head[end...].dropFirst())
     }
 
-    func counts() throws -> (all: Int, untrusted: Int) {
+    private static func keyspace(_ name: ArraySlice<UInt8>) -> KeyspaceID {
+        guard let keyspace = KeyspaceID(nameOrShard: String(decoding: name, as: UTF8.self)) else {
+            preconditionFailure("\(name) was added as a keyspace")
+        }
+        return keyspace
+    }
+
+    func counts(where isWanted: (UTCTime, KeyspaceID) -> Bool) throws -> (all: Int, untrusted: Int)
+    {
         var (all, untrusted, last) = (0, 0, ArraySlice<UInt8>())
         let cursor = try sorter.cursor()
         while let (key, value) = try cursor.next() {
             var rows = value.dropFirst()
-            let transaction = Self.split(key, of: try RowView(taking: &rows)).transaction
-            guard transaction != last else { continue }
+            let row = try RowView(taking: &rows)
+            let (transaction, group) = Self.split(key, of: row)
+            guard transaction != last, isWanted(Self.time(of: row), Self.keyspace(group)) else {
+                continue
+            }
             last = transaction
             all += 1
             if value.first == 0 { untrusted += 1 }
@@ -85,10 +104,7 @@ package final class TransactionSorter {
             let row = try RowView(taking: &rows)
             let after = try row.decoded()
             let (transaction, group) = Self.split(key, of: row)
-            guard let keyspace = KeyspaceID(nameOrShard: String(decoding: group, as: UTF8.self))
-            else {
-                preconditionFailure("\(group) was added as a keyspace")
-            }
+            let keyspace: KeyspaceID = Self.keyspace(group)
             if transaction != lastTransaction {
                 try await flush()
                 current = ArchivedTransaction(

@@ -87,7 +87,7 @@ extension Chain {
         }
         let hasDeletion = before.parts.contains { part in
             let name = part.keyspaceName
-            // Manifests of release 0.2.0 show a split or merge only by its higher numbers.
+            // A manifest without families shows a split or merge only by its higher numbers.
             let isReplaced =
                 part.isShard
                 && (!point.parts(of: part.family).isEmpty

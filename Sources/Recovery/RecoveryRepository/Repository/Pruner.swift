@@ -71,6 +71,13 @@ package struct Pruner: Sendable {
         else { return }
         (keptPoint, verifiedPoint) = (oldest.sequence, base.sequence)
 
+        let required: Set<Int> = Set(entries.indices).subtracting(free).union([entries.count - 1])
+        if let lost = required.subtracting(plan.kept).min() {
+            throw BackupProblem(
+                .malformed, object: entries[lost].key,
+                "it must be kept, but no recovery point leads to it, so nothing was pruned; run `spinectl backup verify`"
+            )
+        }
         // Manifests go first: an interruption leaves a valid chain and some packs for a later run.
         var removed: Set<Int> = []
         for run in plan.deletions(among: entries.count) {

@@ -6,8 +6,6 @@ package struct HoldRows: Sendable {
     /// Of the holds alone.
     package var count = 0
     package var marks = 0
-    /// Some holds keep merged Patients apart.
-    package var separates = false
     /// Also the marker, the blocks of NHS numbers and the revocations.
     package var rows = 0
     package var digest = LogicalDigest()

@@ -103,15 +103,8 @@ package struct HoldSurvey: Codable, Sendable {
 }
 
 extension SpineClient {
-    package static let olderMembersWarning: String =
-        "the cluster is below level 5 (spinectl upgrade status): records may be served with NO notice that they are out of date, and a member of release 0.4.0 JOINS patients again whose merge was undone; upgrade every member, or replay before clients return"
-
-    package func readsMarks() async throws -> Bool { try await upgradeStatus().level >= 5 }
-
-    /// Places marks in the client's base. Below cluster level 5 it only warns.
-    package func place(marks: [RecoveryHold], _ workspace: Workspace) async throws {
-        guard !marks.isEmpty else { return }
-        guard try await readsMarks() else { return workspace.warn(Self.olderMembersWarning) }
+    /// Places marks in the client's base.
+    package func place(marks: [RecoveryHold]) async throws {
         let distinct = Array(Dictionary(marks.map { ($0.key, $0) }) { $1 }.values)
         for start in stride(from: 0, to: distinct.count, by: RecoveryHold.batchMax) {
             try await placeHolds(Array(distinct[start...].prefix(RecoveryHold.batchMax)), in: 1)

@@ -26,10 +26,11 @@ package final class ChainSource: RestoreSource {
             self.entry = entry
             manifest = try await chain.manifest(of: entry)
             let details = try SealedDetails(opening: manifest, with: identities)
-            stated = Dictionary(
-                uniqueKeysWithValues: zip(manifest.keyspaces, details.keyspaces).map {
-                    ($0.identity, ($0, $1))
-                })
+            stated = try Dictionary(
+                zip(manifest.keyspaces, details.keyspaces).map { ($0.identity, ($0, $1)) }
+            ) { _, _ in
+                throw BackupProblem(.malformed, object: entry.key, "it has a keyspace twice")
+            }
         }
     }
 

@@ -101,7 +101,11 @@ package final class GroupHistory {
             : ancestors.map(\.archived)
         hasParts = true
         if part.isRestored == true, keyspace.point.revision == .initial { start(restored: stated) }
-        let leases = Dictionary(uniqueKeysWithValues: sealed.metadata.leases.map { ($0.id, $0) })
+        let leases = try Dictionary(sealed.metadata.leases.map { ($0.id, $0) }) { _, _ in
+            throw BackupProblem(
+                .malformed, object: ChainManifest.key(segment.sequence),
+                "keyspace \(part.name) has a lease twice")
+        }
         var digest = LogicalDigest()
         for pack in part.packs {
             let piece = try await read(pack)

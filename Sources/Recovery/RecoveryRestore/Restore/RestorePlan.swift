@@ -48,6 +48,27 @@ package struct RestorePlan: Sendable {
                 try await RestorePlan(assumingIntact: $0, target, base: nil, identities)
             }
         }
+        checkInvariants(for: target)
+    }
+
+    /// A plan that broke one of these would restore another history, or another moment.
+    private func checkInvariants(for target: RestoreTarget) {
+        precondition(point.kind == .point, "\(point.key) is not a recovery point")
+        precondition(
+            point.base?.sequence == fullPoint?.sequence,
+            "\(point.key) lacks the full point that it builds on")
+        for (earlier, later) in zip(segments, segments.dropFirst()) {
+            precondition(earlier.sequence < later.sequence, "\(later.key) follows \(earlier.key)")
+        }
+        for segment in segments {
+            precondition(
+                segment.cluster == point.cluster,
+                "\(segment.key) is not of the cluster of \(point.key)")
+        }
+        if case .time(let wanted) = target {
+            precondition(
+                time == wanted && cutTime == wanted, "a restore to \(wanted) would end at \(time)")
+        }
     }
 
     private init(

@@ -7,22 +7,13 @@ import RecordModel
 import RecoveryAnalysis
 import RecoveryRepository
 import RecoveryRestore
-import SpineClient
 
 /// The holds, marks, blocks of NHS numbers and revocations that stand in for some archived transactions. The first two are in a
 /// scratch file. For one task at a time.
 package final class LaterHolds {
-    package enum Extent: Sendable {
-        case everything, withoutMarks
-        /// Only the kinds of hold that release 0.4.0 makes.
-        case firstHolds
-    }
-
     /// Without the marks.
     package private(set) var count = 0
     package private(set) var marks = 0
-    /// Some holds keep merged Patients apart.
-    private(set) var separates = false
     private(set) var blocks = LaterBlocks()
     private(set) var revocations = LaterRevocations()
     /// A restore has nothing to add.
@@ -43,8 +34,7 @@ package final class LaterHolds {
     package init(
         _ later: LaterTransactions, excluding exclusions: Exclusions,
         sparing spared: Exclusions = Exclusions(), until: UTCTime? = nil,
-        carriesOver: Bool = true, extent: Extent = .everything,
-        workspace: Workspace
+        carriesOver: Bool = true, workspace: Workspace
     ) async throws {
         sorted = ExternalSorter(scratch: workspace.scratch)
         try exclusions.requireResolved()
@@ -60,29 +50,22 @@ package final class LaterHolds {
             guard isExcluded || !spared.excludes(transaction) else { return }
             for transaction in transaction.parts {
                 if carriesOver, try carried.note(transaction) { last = transaction.time }
-                if carriesOver, extent != .firstHolds,
-                    blocks.note(transaction, isExcluded: isExcluded)
-                {
+                if carriesOver, blocks.note(transaction, isExcluded: isExcluded) {
                     last = transaction.time
                 }
-                if carriesOver, extent != .firstHolds, revocations.note(transaction) {
+                if carriesOver, revocations.note(transaction) {
                     last = transaction.time
                 }
-                for change in transaction.changes where !isExcluded && extent == .everything {
+                for change in transaction.changes where !isExcluded {
                     for mark in RecoveryHold.marks(before: change.before, after: change.after) {
                         try sorted.add(
                             key: Self.place(transaction.keyspace, mark.key)[...],
                             value: mark.value[...])
                     }
                 }
-                for var hold in Protection.holds(
+                for hold in Protection.holds(
                     of: transaction.changes.map { ($0.before, $0.after) })
                 {
-                    if extent == .firstHolds, hold.reasons.remove(.unmerge) != nil,
-                        hold.reasons.isEmpty
-                    {
-                        continue
-                    }
                     if isExcluded {
                         for name in hold.reasons.names { unheld[name, default: 0] += 1 }
                         continue
@@ -94,7 +77,6 @@ package final class LaterHolds {
             }
         }
         try carried.forEach {
-            guard $1.mark == nil || extent == .everything else { return }
             try sorted.add(key: Self.place($0, $1.key)[...], value: $1.value[...])
         }
         if !unheld.isEmpty {
@@ -107,7 +89,7 @@ package final class LaterHolds {
         let hasher = try RunningSHA256()
         try forEach { group, hold in
             if hold.mark == nil { count += 1 } else { marks += 1 }
-            (separates, last) = (separates || hold.reasons.contains(.unmerge), max(last, hold.time))
+            last = max(last, hold.time)
             try hasher.update(Self.place(group, hold.key) + hold.value)
         }
         if !blocks.isEmpty { try hasher.update(blocks.contents) }
@@ -117,12 +99,6 @@ package final class LaterHolds {
 
     static let tooManyBlocks: String =
         "a base would have more than \(NumberBlock.countMax) blocks of NHS numbers, so some that were assigned after the restore point are NOT closed; assign only blocks that no cluster has had"
-
-    /// For a restore into a running cluster.
-    package func warnOfOlderMembers(_ client: SpineClient, _ workspace: Workspace) async throws {
-        guard marks > 0 || separates, try await !client.readsMarks() else { return }
-        workspace.warn(SpineClient.olderMembersWarning)
-    }
 
     /// Ends the ID of a restore with these holds, so that a later run can make the same ones although the archive has grown.
     var idSuffix: String { !isEmpty ? "@\(last.microseconds)" : "" }

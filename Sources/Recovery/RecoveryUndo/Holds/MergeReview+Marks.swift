@@ -8,23 +8,20 @@ import SpineClient
 
 extension MergeReview {
     /// Marks the patients of each join, so that their records say that they may have another person's data. It may be repeated.
-    package func placeMarks(on cluster: any ClusterAccess, _ workspace: Workspace) async throws {
+    package func placeMarks(on cluster: any ClusterAccess) async throws {
         var bases: Set<KeyspaceID> = []
         try forEach { bases.insert($0.group.whole) }
         for base in bases.sorted() {
             try await cluster.run(keyspace: base.name) { client in
-                guard try await client.readsMarks() else {
-                    return workspace.warn(SpineClient.olderMembersWarning)
-                }
                 let next: () throws -> Write? = try reader()
                 var batch: [RecoveryHold] = []
                 while let write = try next() {
                     if write.group.whole == base { batch += write.marks }
                     guard batch.count >= RecoveryHold.batchMax else { continue }
-                    try await client.place(marks: batch, workspace)
+                    try await client.place(marks: batch)
                     batch = []
                 }
-                try await client.place(marks: batch, workspace)
+                try await client.place(marks: batch)
             }
         }
     }

@@ -1,4 +1,3 @@
-import BackupRepository
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -12,8 +11,6 @@ package final class RevertHolds {
     private let workspace: Workspace
     package private(set) var bases: Set<KeyspaceID> = []
     package private(set) var marks = 0
-    /// Some holds keep merged Patients apart.
-    private var separates = false
     /// Without the marks.
     package var count: Int { selected.count - marks }
 
@@ -59,7 +56,6 @@ package final class RevertHolds {
             guard hold.revision > restored, isReplaced || hold.mark == nil else { continue }
             bases.insert(group.whole)
             if hold.mark != nil { marks += 1 }
-            if hold.reasons.contains(.unmerge) { separates = true }
             try selected.add(key: place, value: value)
         }
     }
@@ -69,16 +65,6 @@ package final class RevertHolds {
     /// - Parameter clients: one for each of `bases`.
     package func place(through clients: [KeyspaceID: SpineClient]) async throws {
         var (batch, group, done) = ([RecoveryHold](), KeyspaceID.fhir, 0)
-        // A member of release 0.4.0 refuses a request that has a mark, and stores the hold for an unmerge as an erasure.
-        let placesMarks: Bool =
-            marks == 0 && !separates ? true : try await clients.values.first?.readsMarks() == true
-        guard placesMarks || !separates else {
-            throw BackupProblem(
-                .refused,
-                "this revert undoes an $unmerge, and keeping the two patients apart needs cluster level 5 (spinectl upgrade status); upgrade every member first, or narrow the revert; no record was changed"
-            )
-        }
-        if !placesMarks { workspace.warn(SpineClient.olderMembersWarning) }
         func flush() async throws {
             guard !batch.isEmpty else { return }
             guard let client = clients[group.whole] else {
@@ -92,7 +78,6 @@ package final class RevertHolds {
         let cursor = try selected.cursor()
         while let (place, value) = try cursor.next() {
             let (next, hold) = try LaterHolds.decode(place, value)
-            guard placesMarks || hold.mark == nil else { continue }
             if next != group || batch.count == RecoveryHold.batchMax { try await flush() }
             group = next
             batch.append(hold)

@@ -35,11 +35,8 @@ package final class SourceWithHolds: RestoreSource {
         groups: [String] = [], workspace: Workspace
     ) async throws {
         (self.source, keyspaces, scratch) = (source, source.keyspaces, workspace.scratch)
-        // The source may have issued revision 2, and a client that has it must be told. A restore without marks may
-        // have been begun by release 0.4.0, whose digest has that revision.
-        let next: Revision = Revision.initial.next
-        firstRevision =
-            holds.marks > 0 ? max(next, Revision(Int64(clamping: time.microseconds))) : next
+        // The source may have issued revision 2, and a client that has it must be told.
+        firstRevision = max(Revision.initial.next, Revision(Int64(clamping: time.microseconds)))
         id =
             try holds.fingerprint.map {
                 Hex.encode(try Crypto.sha256("\(source.id)\nholds \($0)".utf8)) + holds.idSuffix
@@ -62,7 +59,6 @@ package final class SourceWithHolds: RestoreSource {
             try add(hold.key, hold.value, to: index, at: time, over: nil)
             if hold.mark == nil {
                 keyspaces[index].holds.count += 1
-                if hold.reasons.contains(.unmerge) { keyspaces[index].holds.separates = true }
             } else {
                 keyspaces[index].holds.marks += 1
             }

@@ -22,9 +22,10 @@ package struct ImpactOperation {
         (self.undoing, self.scope) = (undoing, scope)
     }
 
-    package func run(in whole: Chain, identities: [AgeIdentity], workspace: Workspace) async throws
+    package func run(in whole: Chain, reader: LaterReader, workspace: Workspace) async throws
         -> ImpactReport
     {
+        let identities: [AgeIdentity] = reader.identities
         let keyspaces: [KeyspaceID]? = scope.keyspace.map { [$0] }
         let chain = whole.focused(on: keyspaces)
         let report = ImpactReport(workspace: workspace)
@@ -32,6 +33,7 @@ package struct ImpactOperation {
         case .revert(let period, let exclusions):
             let (_, source) = try await ArchiveWalk.open(
                 covering: period, in: chain, identities, workspace)
+            report.summary.unproved = LateWrites(through: period.upperBound, in: chain)?.finding
             try await report.add(
                 undoing: period, of: source, selection: scope, excluding: exclusions)
         case .restore(let target, let point, let exclusions):
@@ -45,12 +47,11 @@ package struct ImpactOperation {
             var plan = try await RestorePlan(
                 target, in: chain, base: point, identities: identities)
             plan.allowsPartialTransactions = scope.allowsPartialTransactions
-            let later = try await LaterTransactions(
-                after: plan, in: chain, only: keyspaces, identities: identities,
-                workspace: workspace)
+            let later = try await reader.transactions(after: plan, in: chain, only: keyspaces)
             for keyspace in later.deleted + later.recreated {
                 workspace.note("the restore also undoes the deletion of keyspace \(keyspace)")
             }
+            report.summary.unproved = chain.unprovedEnd
             try await report.add(later, excluding: exclusions, prefix: scope.prefix)
             try await report.lookUp(in: later, excluding: exclusions)
         }

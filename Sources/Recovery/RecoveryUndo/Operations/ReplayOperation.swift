@@ -6,7 +6,7 @@ import RecoveryReconciliation
 import RecoveryRepository
 
 /// Applies the archived writes that a restore or revert has undone, apart from the excluded ones.
-package struct ReplayOperation: Sendable {
+package struct ReplayOperation {
     /// A batch may need a thousand commits in a row.
     private static let timeoutSecondsMin = 120.0
 
@@ -25,6 +25,8 @@ package struct ReplayOperation: Sendable {
     package var expectedHash: String?
     /// Gets the transactions that are set aside, or in a dry run all those of the plan.
     package var reviewDirectory: String?
+    /// nil unless other steps of the command read the later transactions too.
+    var reader: LaterReader?
 
     package init(after: UTCTime, until: UTCTime?, excluding exclusions: Exclusions) {
         (self.after, self.until, self.exclusions) = (after, until, exclusions)
@@ -33,18 +35,16 @@ package struct ReplayOperation: Sendable {
     package func run(from backups: BackupReader, on cluster: any ClusterAccess) async throws
         -> Replay.Summary
     {
-        let (identities, workspace) = (backups.identities, backups.workspace)
+        let (reader, workspace) = (reader ?? LaterReader(backups), backups.workspace)
         if let reviewDirectory { try ImpactReport.create(reviewDirectory) }
         let chain = try await backups.chain(for: Chain.Period(from: after, to: nil))
         var exclusions = exclusions
         if resolvesExclusions {
             exclusions = try await exclusions.resolved(
-                in: chain, identities: identities, workspace: workspace)
+                in: chain, reader: reader, workspace: workspace)
         }
-        let later = try await LaterTransactions(
-            after: after, in: chain,
-            only: keyspace.map { [$0] },
-            identities: identities, workspace: workspace)
+        let later = try await reader.transactions(
+            after: after, in: chain, only: keyspace.map { [$0] })
         let replay = try await Replay(
             later, until: until, excluding: exclusions, workspace: workspace)
         guard expectedHash ?? replay.summary.plan == replay.summary.plan else {
@@ -58,7 +58,7 @@ package struct ReplayOperation: Sendable {
             let mark = try await DocumentRepair(from: backups, on: cluster).provide(
                 for: later, until: until, excluding: exclusions)
             defer { withExtendedLifetime(mark) {} }
-            try await replay.merges.placeMarks(on: cluster, workspace)
+            try await replay.merges.placeMarks(on: cluster)
             var connection = cluster
             connection.timeout = max(connection.timeout, Self.timeoutSecondsMin)
             try await connection.run(keyspaces: replay.keyspaces[...]) {

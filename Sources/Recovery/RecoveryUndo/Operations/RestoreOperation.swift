@@ -54,8 +54,9 @@ package struct RestoreOperation {
     /// Unless this is nil, an online restore locks those of them that are users of tokens, and those that are locked at the
     /// archive's end. Every restore locks the other users.
     package var lockedActors: [String]?
+    /// nil unless other steps of the command read the later transactions too.
+    var reader: LaterReader?
     package var holdsUntil: UTCTime?
-    package var protection: LaterHolds.Extent = .everything
     package var allowsPartialTransactions = false
     package var discardsInterrupted = false
     /// A restore that is complete already is no error.
@@ -235,25 +236,19 @@ package struct RestoreOperation {
         _ connection: any ClusterAccess, _ workspace: Workspace
     ) async throws -> LaterHolds? {
         guard holding.areWanted(workspace) else { return nil }
+        let reader = reader ?? LaterReader(identities: identities, workspace: workspace)
         var exclusions = holding.exclusions
         if resolvesExclusions {
             exclusions = try await exclusions.resolved(
-                in: chain, identities: identities, workspace: workspace)
+                in: chain, reader: reader, workspace: workspace)
         }
-        let later = try await LaterTransactions(
-            after: plan, in: chain, only: selection?.keyspaces, identities: identities,
-            workspace: workspace)
+        let later = try await reader.transactions(
+            after: plan, in: chain, only: selection?.keyspaces)
         if member == nil {
             try await ImpactReport.announce(later, excluding: exclusions, workspace: workspace)
         }
-        var extent: LaterHolds.Extent = protection
-        if extent == .firstHolds {
-            workspace.warn(
-                "a plan of version 1 gets no marks, no holds for undone merges, and does not close later blocks of NHS numbers; keep clients away until the replay has ended"
-            )
-        }
-        var holds = try await LaterHolds(
-            later, excluding: exclusions, until: holdsUntil, extent: extent, workspace: workspace)
+        let holds = try await LaterHolds(
+            later, excluding: exclusions, until: holdsUntil, workspace: workspace)
         guard !holds.isEmpty else { return nil }
         if holdsUntil == nil, !dataDirectories.isEmpty {
             workspace.note(
@@ -272,28 +267,11 @@ package struct RestoreOperation {
                 }
             }
         }
-        var (isSupported, readsMarks) = (false, true)
-        try await connection.run(keyspace: "default") {
-            isSupported = try await HoldPolicy.areSupported(
-                holds.count, by: $0, within: .seconds(connection.timeout), workspace)
-            if isSupported { try await holds.warnOfOlderMembers($0, workspace) }
-            readsMarks = try await $0.readsMarks()
-        }
-        guard isSupported else { return nil }
-        if !readsMarks, holds.marks > 0 {
-            // An older member's replay would not lift them.
-            workspace.warn("NO MARKS ARE PLACED, because the cluster is below level 5")
-            extent = .withoutMarks
-            holds = try await LaterHolds(
-                later, excluding: exclusions, until: holdsUntil, extent: extent,
-                workspace: workspace)
-            if holds.isEmpty { return nil }
-        }
         guard let end = try await endOfBegunHolds(in: connection), end < holds.last else {
             return holds
         }
         let begun = try await LaterHolds(
-            later, excluding: exclusions, until: end, extent: extent, workspace: workspace)
+            later, excluding: exclusions, until: end, workspace: workspace)
         workspace.warn(
             "this continues a restore that began earlier, so the writes after \(max(end, plan.time)) get NO hold or mark; replay them, or start again with --discard-interrupted"
         )

@@ -49,6 +49,10 @@ package struct RevertOperation {
         package var lateWrites: LateWrites?
 
         package var written: Int { restored + deleted + amended }
+        /// The sentences for a recovery's plan and report.
+        var notices: [String] {
+            heldSubscriptions + (directoryWarnings ?? []) + [lateWrites?.finding].compactMap(\.self)
+        }
     }
 
     package var period: ClosedRange<UTCTime>
@@ -73,6 +77,8 @@ package struct RevertOperation {
     package var isRestoredCluster = false
     /// The most records of each kind to list.
     package var limit = 0
+    /// nil unless other steps of the command read the later transactions too.
+    var reader: LaterReader?
 
     package init(undoing period: ClosedRange<UTCTime>, scope: RecordScope) {
         (self.period, self.scope) = (period, scope)
@@ -82,12 +88,17 @@ package struct RevertOperation {
         -> Result
     {
         let (identities, workspace) = (backups.identities, backups.workspace)
-        let (chain, late) = try await chainWithLateWrites(from: backups, on: connection)
+        // A restored cluster has no write that the archive lacks.
+        let (chain, late) = try await LateWrites.awaitProof(
+            through: isRestoredCluster ? nil : period.upperBound,
+            reading: Chain.Period(from: period.lowerBound, to: nil), of: scope.keyspace,
+            from: backups, on: connection)
         if let late { workspace.warn(late.description) }
         var resolved = self
+        let reader: LaterReader = reader ?? LaterReader(backups)
         if resolvesExclusions {
             resolved.holding.exclusions = try await holding.exclusions.resolved(
-                in: chain, identities: identities, workspace: workspace)
+                in: chain, reader: reader, workspace: workspace)
         }
         let (archive, source) = try await ArchiveWalk.open(
             covering: period, in: chain, identities, workspace)
@@ -95,7 +106,7 @@ package struct RevertOperation {
             let cluster = try await cluster(records, source)
             let keyspaces = try await RevertedKeyspaces(
                 undoing: period, selection: scope, plan: archive, source: source,
-                in: chain, identities: identities, client: records,
+                client: records,
                 isRestored: cluster != source.cluster?.rawValue, workspace: workspace)
             return try await connection.reverting.run(
                 keyspaces: RevertPlan.keyspaces(of: source, in: scope)[...]
@@ -106,7 +117,7 @@ package struct RevertOperation {
                     isRestored: isRestoredCluster, keyspaces: keyspaces, clients: clients,
                     workspace: workspace)
                 return try await resolved.carryOut(
-                    plan, in: Array(clients.keys), chain, backups, connection)
+                    plan, in: Array(clients.keys), chain, backups, reader, connection)
             }
         }
         result.lateWrites = late
@@ -131,7 +142,7 @@ package struct RevertOperation {
 
     private func carryOut(
         _ plan: RevertPlan, in keyspaces: [KeyspaceID], _ chain: Chain, _ backups: BackupReader,
-        _ connection: any ClusterAccess
+        _ reader: LaterReader, _ connection: any ClusterAccess
     )
         async throws -> Result
     {
@@ -195,10 +206,15 @@ package struct RevertOperation {
         let mark: StandingMark? = try await isDryRun ? nil : repair.provide(for: plan, from: chain)
         defer { withExtendedLifetime(mark) {} }
         let subscriptions = try await holdSubscriptions(before: plan, connection, workspace)
-        let holds = try await placeHolds(before: plan, in: keyspaces, chain, backups, connection)
+        // The dry run after a revert has no use for the number of holds.
+        let holds: Int =
+            mergedList != nil
+            ? 0
+            : try await placeHolds(
+                before: plan, in: keyspaces, chain, reader, connection, workspace)
         if !isDryRun || mergedList != nil {
-            try await plan.merges.placeMarks(on: connection, workspace)
-            if holding.placesHolds { try await plan.standing.placeMarks(on: connection, workspace) }
+            try await plan.merges.placeMarks(on: connection)
+            if holding.placesHolds { try await plan.standing.placeMarks(on: connection) }
         }
         if isDryRun { try await plan.forEach(note) } else { try await plan.apply(note) }
         if let mergedList {

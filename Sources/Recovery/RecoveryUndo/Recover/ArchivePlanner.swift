@@ -19,6 +19,10 @@ package struct ArchivePlanner {
     /// The keyspaces that the operator may not read.
     package var unreadable: [String] = []
 
+    /// The archive provably has every write up to this time, so a revert ends there; nil if it has no proof.
+    var provedThrough: UTCTime?
+    let reader: LaterReader
+
     private let chain: Chain
     private let identities: [AgeIdentity]
     private let toTime: UTCTime?
@@ -34,6 +38,7 @@ package struct ArchivePlanner {
     ) {
         (self.chain, self.identities, self.workspace) = (chain, identities, workspace)
         (self.toTime, self.exclusions) = (toTime, exclusions)
+        reader = LaterReader(identities: identities, workspace: workspace)
     }
 
     /// - Parameters:
@@ -91,7 +96,7 @@ package struct ArchivePlanner {
             : ImpactOperation(
                 .restore(.time(plan.clean), point: nil, excluding: Exclusions(plan.exclusions)),
                 scope: RecordScope(keyspace: nil, prefix: []))
-        return try await operation.run(in: chain, identities: identities, workspace: workspace)
+        return try await operation.run(in: chain, reader: reader, workspace: workspace)
     }
 
     /// - Returns: also `Exclusions.extended`.
@@ -107,7 +112,7 @@ package struct ArchivePlanner {
             }
         }
         let exclusions = try await exclusions.resolved(
-            in: chain, identities: identities,
+            in: chain, reader: reader,
             cluster: exclusions.rules.isEmpty && exclusions.entries.isEmpty
                 ? nil : try await live?.auditClient(), workspace: recording)
         let stated = Incident.statedMoment(toTime, exclusions)
@@ -124,7 +129,14 @@ package struct ArchivePlanner {
             until: method == .restore ? max(timeline.to, lastWrite) : timeline.to,
             cluster: cluster, repository: repository, trust: chain.trust)
         plan.lastWrite = lastWrite
-        if method == .revert { endAtLastSegment(&plan) }
+        if method == .revert {
+            endAtLastSegment(&plan)
+            if let provedThrough, provedThrough > plan.clean {
+                plan.until = min(plan.until, provedThrough)
+            }
+        } else {
+            plan.warnings.append(chain.unprovedEnd)
+        }
         plan.warnings += doubts.withLock { $0 }
         try await examineTakeovers(for: &plan, excludes: exclusions.rules.isEmpty, live)
         plan.timeline = AuthorTimeline(timeline, preferring: plan.exclusions.compactMap(\.actor))
@@ -201,9 +213,9 @@ package struct ArchivePlanner {
         }
         var idle: [Exclusions] = rules.map { Exclusions([$0]) }
         if excludes, !rules.isEmpty {
-            try await LaterTransactions(
-                after: plan.clean, in: chain, identities: identities, workspace: workspace
-            ).forEach { write in idle.removeAll { $0.excludes(write) } }
+            try await reader.transactions(after: plan.clean, in: chain).forEach { write in
+                idle.removeAll { $0.excludes(write) }
+            }
         }
         let unused: Set<Exclusions.Rule> = Set(idle.flatMap(\.rules))
         var found: [String] = []
@@ -223,8 +235,7 @@ package struct ArchivePlanner {
     @inline(never) private func countLaterWrites(
         for plan: inout RecoveryPlan, matched: Set<Exclusions.Rule>
     ) async throws {
-        let later = try await LaterTransactions(
-            after: plan.clean, in: chain, identities: identities, workspace: workspace)
+        let later = try await reader.transactions(after: plan.clean, in: chain)
         let holds = try await LaterHolds(
             later, excluding: plan.unheld, until: plan.until, workspace: workspace)
         if let warning = holds.warning { plan.warnings.append(warning) }
@@ -265,7 +276,7 @@ package struct ArchivePlanner {
         plan.warnings += unmatched.flatMap(\.rules).map(Self.warning(ofUnmatched:))
         plan.warnings.insert(contentsOf: reverts.returningDamage, at: 0)
         if isRestore { plan.warnings += reverts.repeated }
-        guard plan.steps.contains(.replay) else { return }
+        guard isRestore else { return }
         let found = try await Replay(
             later, until: plan.until, excluding: Exclusions(plan.exclusions), workspace: workspace
         ).summary

@@ -73,6 +73,12 @@ package struct RecoveryDirectory: Sendable {
                 .altered, object: self[.plan],
                 "the plan has changed since its run began; put the original back")
         }
+        // A run continues by their number, so it would otherwise skip a step.
+        guard plan.steps.starts(with: progress.steps.map(\.step)) else {
+            throw BackupProblem(
+                .altered, object: self[.progress],
+                "its steps are not the first ones of the plan; put the original back")
+        }
         return progress
     }
 

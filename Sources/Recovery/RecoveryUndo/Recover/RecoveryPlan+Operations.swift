@@ -40,8 +40,6 @@ extension RecoveryPlan {
         restore.resolvesExclusions = false
         // The plan has recorded the operator's choice.
         restore.allowsUnencrypted = !needsEncryption
-        // Release 0.4.0 may have begun this restore, whose ID depends on its holds.
-        if formatVersion == 1 { restore.protection = .firstHolds }
         // One excluded transaction does not show that its author's tokens are stolen.
         restore.lockedActors = exclusions.filter { $0.revision == nil }.compactMap(\.actor)
         return restore
@@ -49,20 +47,12 @@ extension RecoveryPlan {
 
     /// It has no expected hash: in a busy cluster, some record always changes before the approval, and is then kept.
     var revert: RevertOperation {
-        let (from, to, actors) = reverted
-        var scope = RecordScope(keyspace: nil, prefix: [])
-        if formatVersion == 1 { scope.actors = ActorFilter(actors) }
+        let start: UTCTime = exclusions.compactMap(\.from).reduce(until, min)
         // An excluded write may have been replayed, or have affected others, after its own period.
-        let end: UTCTime = formatVersion == 1 ? to : until
-        var revert = RevertOperation(undoing: min(from, end)...end, scope: scope)
-        revert.resolvesExclusions = false
-        if formatVersion == 1 {
-            revert.actors = actors
-            if steps.contains(.replay) { revert.holding.exclusions = unheld }
-        } else {
-            revert.exclusions = Exclusions(exclusions)
-            (revert.holding.exclusions, revert.spared) = (unheld, Exclusions(spared))
-        }
+        var revert = RevertOperation(
+            undoing: start...until, scope: RecordScope(keyspace: nil, prefix: []))
+        (revert.exclusions, revert.resolvesExclusions) = (Exclusions(exclusions), false)
+        (revert.holding.exclusions, revert.spared) = (unheld, Exclusions(spared))
         return revert
     }
 

@@ -86,9 +86,9 @@ package struct RecoveryPlan: Codable, Sendable {
     }
 
     package init(parsing file: Bytes, named name: String) throws(BackupProblem) {
-
         self = try SignedDocument.decode(
             file, format: Self.formatName, versions: 1...2, named: name)
+        try account?.requireSoundCounts(in: name)
     }
 
     /// Of the contents, whatever the file's layout and encoding.
@@ -96,16 +96,6 @@ package struct RecoveryPlan: Codable, Sendable {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return Hex.encode(try Crypto.sha256(Bytes(try encoder.encode(self))))
-    }
-
-    /// The smallest revert that covers all exclusions. No actors means everybody.
-    package var reverted: (from: UTCTime, to: UTCTime, actors: [String]) {
-        let actors = exclusions.compactMap(\.actor)
-        return (
-            exclusions.compactMap(\.from).min() ?? until,
-            min(exclusions.map { $0.to ?? until }.max() ?? until, until),
-            actors.count == exclusions.count ? Set(actors).sorted() : []
-        )
     }
 
     /// A period without an actor may include an honest dispensing or opt-out, so its writes still get holds.
@@ -117,14 +107,10 @@ package struct RecoveryPlan: Codable, Sendable {
     var returningDamage: [String] { warnings.filter(ArchivedReverts.isAlarm) }
 
     package var steps: [Step] {
-        let restoring: [Step] = [.restore, .replay, .verify, .release, .backups]
-        if formatVersion > 1 {
-            return (method == .revert ? [.revert, .verify, .backups] : restoring) + [.reconcile]
-        }
-        guard method == .revert else { return restoring }
-        // The revert of version 1 has one period. With several, it also undoes the honest writes between them.
-        let isExact = Set(exclusions.map { [$0.from, $0.to] }).count == 1
-        return [.revert] + (isExact ? [] : [.replay]) + [.verify, .backups]
+        guard formatVersion > 1 else { return stepsOfVersionOne }
+        return method == .revert
+            ? [.revert, .verify, .backups, .reconcile]
+            : [.restore, .replay, .verify, .release, .backups, .reconcile]
     }
 
     /// The keyspaces of the replay for which the user needs permission from the start. A restore brings the created ones

@@ -46,6 +46,7 @@ package struct RecoveryPlanner {
                 "before the run, an administrator undoes \(count.counting("change")) that a revert cannot, with the commands in the warnings; until then the run does not end with \"recovered\""
             )
         }
+        try plan.requireRunnable()
         var page = RecoveryPage(.plan, of: plan, planSha256: try plan.hash())
         (page.timeline, page.account) = (plan.timeline, plan.account?.totals ?? [])
         try directory.write(Bytes(page.html.utf8), to: .planPage)
@@ -57,7 +58,6 @@ package struct RecoveryPlanner {
         _ = try await target.logIn(root: nil)
         let cluster = try await target.id()
         try await target.requireRights(toReplay: [])
-        try await target.requireLevel()
         let location = backups.location
         // The audit log may move an exclusion's start back a little, and a transaction may be anywhere.
         let isDated: Bool = (try? exclusions.requireResolved()) != nil
@@ -75,17 +75,24 @@ package struct RecoveryPlanner {
         let pin = try await pin(chain.store, &warnings)
 
         workspace.note("[3/4] finding the damage")
+        var provedThrough: UTCTime?
         if method == .revert {
             if let reason = try await target.awaitArchive() {
                 warnings.append(
                     "writes after the archive's end are not examined or undone: \(reason)")
             }
-            chain = try await Chain.read(
-                chain.store, for: period, trust: chain.trust, workspace: workspace)
+            let end: UTCTime? = try await Chain.read(
+                chain.store, for: period, trust: chain.trust, workspace: workspace
+            ).spans.map(\.end).max()
+            let (proved, late) = try await LateWrites.awaitProof(
+                through: end, reading: period, from: backups, on: target.connection)
+            try late?.requireFinal()
+            (chain, provedThrough) = (proved, late == nil ? proved.provedThrough : nil)
         }
         var archive = ArchivePlanner(
             chain, identities: backups.identities, toTime: toTime, excluding: exclusions,
             workspace: workspace)
+        archive.provedThrough = provedThrough
         (archive.options, archive.unreadable) = (options, try await target.unreadable(in: chain))
         var plan = try await target.reading {
             try await archive.plan(
@@ -208,9 +215,10 @@ package struct RecoveryPlanner {
         var plan = draft
         if plan.method == .revert {
             var revert = plan.revert
-            revert.isDryRun = true
+            (revert.isDryRun, revert.reader) = (true, archive.reader)
             let found = try await revert.run(from: backups, on: target.connection)
-            plan.warnings += found.heldSubscriptions + (found.directoryWarnings ?? [])
+            try found.lateWrites?.requireFinal()
+            plan.warnings += found.notices
             plan.revertPlan = found.plan
             plan.expected.append(
                 "records: \(found.restored) to restore, \(found.deleted) to delete, \(found.amended) to amend, \(found.kept + found.review) to keep and review"

@@ -47,6 +47,7 @@ package struct RecoveryReport: Codable, Sendable {
     package init(decoding content: Bytes, named name: String) throws(BackupProblem) {
         self = try SignedDocument.decode(
             content, format: Self.formatName, versions: 1...2, named: name)
+        for each in [account, plan.account] { try each?.requireSoundCounts(in: name) }
     }
 
     package var remaining: [RecoveryPlan.Step] { Array(plan.steps.dropFirst(steps.count)) }

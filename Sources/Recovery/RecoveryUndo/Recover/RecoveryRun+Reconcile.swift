@@ -24,7 +24,7 @@ extension RecoveryRun {
         }
         if plan.formatVersion == 1, !directory.has(.revertList), !directory.has(.replayList) {
             workspace.warn(
-                "an earlier release ran this plan, so the records that it listed for review may count as unaccounted"
+                "a plan of version 1 has no lists, so the records that it listed for review may count as unaccounted"
             )
         }
         try await checkCluster()
@@ -90,6 +90,7 @@ extension RecoveryRun {
         tasks += try await exclusionTasks()
         tasks += try await documentTasks()
         if plan.method == .restore {
+            tasks.append(chain.unprovedEnd)
             tasks += try await accessTasks()
             tasks += try await numberBlockTasks()
         }
@@ -212,7 +213,7 @@ extension RecoveryRun {
     }
 
     /// The cluster cannot show whether these are done.
-    func closingTasks(backupSigner: String) -> [String] {
+    private func closingTasks(backupSigner: String) -> [String] {
         var tasks: [String] = []
         if plan.method == .revert {
             tasks.append("send each organisation its file from \(directory[.impact])")

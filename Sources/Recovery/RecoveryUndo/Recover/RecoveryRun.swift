@@ -22,6 +22,7 @@ package struct RecoveryRun {
     let directory: RecoveryDirectory
     let backups: BackupReader
     let target: RecoveryTarget
+    private let reader: LaterReader
     private var administrator: Administrator?
 
     var plan: RecoveryPlan { report.plan }
@@ -34,11 +35,12 @@ package struct RecoveryRun {
         on cluster: any ClusterAccess, administrator: Administrator?
     ) {
         (self.report, self.directory, self.backups) = (report, directory, backups)
-        self.administrator = administrator
+        (self.administrator, reader) = (administrator, LaterReader(backups))
         target = RecoveryTarget(connection: cluster, workspace: backups.workspace)
     }
 
     package mutating func finish() async throws {
+        if !report.remaining.isEmpty { try plan.requireRunnable() }
         workspace.note("checking the cluster, the keys and the rights")
         try await checkCluster()
         guard !report.remaining.isEmpty else { return }
@@ -46,7 +48,7 @@ package struct RecoveryRun {
         try await checkBackups()
         if report.remaining.contains(.backups), let problem = try await submitClusterApproval() {
             // A run that has begun must not leave the records half recovered for want of an approval.
-            guard directory.has(.progress) || plan.formatVersion == 1 else {
+            guard directory.has(.progress) else {
                 throw BackupProblem(.refused, "\(problem); nothing was done")
             }
             workspace.warn("the step backups will stop: \(problem)")
@@ -55,9 +57,7 @@ package struct RecoveryRun {
         for step in report.remaining {
             workspace.note("[\(report.steps.count + 1)/\(plan.steps.count)] \(step)")
             do {
-                var outcome = try await perform(step)
-                // Later steps and the operator may do a task, so the reconciliation works out those that remain.
-                if step != .reconcile, plan.steps.contains(.reconcile) { outcome.tasks = [] }
+                let outcome = try await perform(step)
                 report.steps.append(outcome)
                 try directory.save(report, as: .progress)
                 workspace.note(CSV.escaped(outcome.detail))
@@ -85,7 +85,6 @@ package struct RecoveryRun {
         }
         guard isSecured || root != nil || !plan.restoresUsers else { throw Administrator.missing }
         try await target.requireRights(toReplay: plan.keyspacesAtStart)
-        try await target.requireLevel()
         try await target.requireRestored(at: report.resumedRevisions)
         if plan.needsEncryption, report.steps.isEmpty { try await target.requireEncryption() }
     }
@@ -152,7 +151,7 @@ package struct RecoveryRun {
 
     private mutating func restore() async throws -> Outcome {
         var restore = plan.restore
-        restore.administrator = administrator
+        (restore.administrator, restore.reader) = (administrator, reader)
         let done = try await restore.run(from: .repository(backups), on: connection, workspace)
         var versions = 0
         for (group, state) in zip(done.source.keyspaces, done.states)
@@ -164,20 +163,19 @@ package struct RecoveryRun {
         report.counts["versions"] = versions
         return Outcome(
             .restore,
-            "\(versions.counting("version")) restored as of \(plan.clean), and every digest matches",
-            tasks: plan.restoresUsers
-                ? [
-                    "review the locked users, unlock them with `spinectl user passwd`, and enrol the approvers again"
-                ] : [])
+            "\(versions.counting("version")) restored as of \(plan.clean), and every digest matches"
+        )
     }
 
     private mutating func revert() async throws -> Outcome {
         var revert = plan.revert
         let list = ReviewList(scratch: workspace.scratch)
         (revert.limit, revert.reviewList) = (Self.keptListedMax, list)
+        revert.reader = reader
         let done = try await revert.run(from: backups, on: connection)
         try directory.save(done, as: .kept)
         try list.write(to: directory[.revertList])
+        try done.lateWrites?.requireFinal(or: "the archived writes are undone, but ")
         // An interrupted run's records count as unchanged.
         let reverted = done.written + done.unchanged
         report.counts["reverted"] = reverted
@@ -190,17 +188,12 @@ package struct RecoveryRun {
                 + (done.plan == plan.revertPlan ? "" : "; some have changed since the plan")
                 + (done.orphaned > 0
                     ? "; \(done.orphaned.counting("orphan")) to review in \(directory[.kept])" : "")
-                + detail(of: done.heldSubscriptions + (done.directoryWarnings ?? [])),
-            tasks: done.heldSubscriptions
-                + (kept + done.orphaned > 0
-                    ? [
-                        "review \(kept.counting("kept record")) and \(done.orphaned.counting("orphan")) in \(directory[.kept])"
-                    ] : []))
+                + detail(of: done.notices))
     }
 
     /// Notices that are no tasks of their own, since the reconciliation counts their holds.
     private func detail(of notices: [String]) -> String {
-        plan.steps.contains(.reconcile) ? notices.map { "; \($0)" }.joined() : ""
+        notices.map { "; \($0)" }.joined()
     }
 
     @inline(never) private func requireRightsOnCreatedKeyspaces() async throws {
@@ -226,6 +219,7 @@ package struct RecoveryRun {
         var replay = plan.replay
         let list = ReviewList(scratch: workspace.scratch)
         (replay.reviewDirectory, replay.reviewList) = (directory[.review], list)
+        replay.reader = reader
         let done = try await replay.run(from: backups, on: connection)
         try list.write(to: directory[.replayList])
         report.counts["replayed"] = done.replayed
@@ -236,26 +230,20 @@ package struct RecoveryRun {
             .replay,
             "\(done.replayed.counting("transaction")) replayed, \(done.excluded) excluded, \(done.review) set aside"
                 + (done.redundant > 0
-                    ? ", \(done.redundant) skipped because their results were already there" : ""),
-            tasks: done.review > 0
-                ? [
-                    "review \(done.review.counting("transaction")) in \(directory[.review]), and send each organisation its file from there"
-                ] : [])
+                    ? ", \(done.redundant) skipped because their results were already there" : ""))
     }
 
     private mutating func verify() async throws -> Outcome {
         let notices = try await holdSubscriptions()
-        if plan.method == .revert, !plan.steps.contains(.replay) {
+        if plan.method == .revert {
             var revert = plan.revert
             revert.isDryRun = true
             let merged = ReviewList(scratch: workspace.scratch)
-            if plan.formatVersion > 1 {
-                // A wrong merge was in force until the revert ended, so clients may have written through it meanwhile.
-                if let reason = try await target.awaitArchive() {
-                    workspace.warn("writes during the revert are not examined: \(reason)")
-                }
-                revert.mergedList = merged
+            // A wrong merge was in force until the revert ended, so clients may have written through it meanwhile.
+            if let reason = try await target.awaitArchive() {
+                workspace.warn("writes during the revert are not examined: \(reason)")
             }
+            revert.mergedList = merged
             let left = try await revert.run(from: backups, on: connection)
             if !merged.isEmpty { try merged.write(to: directory[.mergesList]) }
             guard left.written == 0 else {
@@ -266,24 +254,11 @@ package struct RecoveryRun {
             }
         }
         let documents: String = try await repairDocuments()
-        var tasks: [String] = notices
-        if !plan.steps.contains(.reconcile) {
-            tasks += try await uncoveredWrites() + connection.healthTasks()
-        }
-        let findings = tasks.count
         let holds = try await HoldsOperation().run(on: connection, workspace).total
         report.counts["holds"] = holds
-        if holds > 0 {
-            tasks.append("review \(holds.counting("hold")) with `spinectl backup holds list`")
-        }
-        // Otherwise the findings are those of the reconciliation.
-        let found: String =
-            plan.steps.contains(.reconcile)
-            ? (plan.method == .revert ? "nothing more to revert, " : "")
-            : "\(findings.counting("finding")), "
+        let found: String = plan.method == .revert ? "nothing more to revert, " : ""
         return Outcome(
-            .verify, "\(found)\(holds.counting("hold")) left\(documents)" + detail(of: notices),
-            tasks: tasks)
+            .verify, "\(found)\(holds.counting("hold")) left\(documents)" + detail(of: notices))
     }
 
     /// A restored cluster delivers nothing before its release. A revert holds them itself.
@@ -321,9 +296,7 @@ package struct RecoveryRun {
                 "search the audit log for excluded users' writes after \(plan.until): \(reason)"
             ]
         }
-        let later = try await LaterTransactions(
-            after: plan.until, in: try await chain(), identities: backups.identities,
-            workspace: workspace)
+        let later = try await reader.transactions(after: plan.until, in: try await chain())
         let exclusions = plan.unheld
         var count = 0
         try await later.forEach {
@@ -338,9 +311,7 @@ package struct RecoveryRun {
 
     private func release() async throws -> Outcome {
         _ = try await target.ask { try await $0.changeBackups(MethodPath.Backup.release) }
-        return Outcome(
-            .release, "FHIR Subscriptions deliver",
-            tasks: ["if PDS creates patients, assign it a fresh block of NHS numbers"])
+        return Outcome(.release, "FHIR Subscriptions deliver")
     }
 
     private mutating func startBackups() async throws -> Outcome {
@@ -360,8 +331,7 @@ package struct RecoveryRun {
         }
         let status = try await target.backups()
         report.backupSigner = status.signer
-        let tasks: [String] = closingTasks(backupSigner: status.signer)
         return Outcome(
-            .backups, "the recovered records are in \(status.settings.repository)", tasks: tasks)
+            .backups, "the recovered records are in \(status.settings.repository)")
     }
 }

@@ -74,12 +74,12 @@ extension RecoveryTarget {
         return failure == nil
     }
 
-    /// The caller's name and roles; nil if the servers are too old to send them.
+    /// The caller's name and roles; nil if the servers do not send them.
     func ownPolicy() async throws -> Policy? {
         try await ask { try await $0.ownPolicy() }.map { try Policy(decoding: $0) }
     }
 
-    /// Whether the two-person rule applies to the step `backups`. Servers up to release 0.4.0 do not say so.
+    /// Whether the two-person rule applies to the step `backups`.
     func needsApprovalOfBackups() async throws -> Bool {
         guard try await ownPolicy()?.twoPerson.isEnabled == true else { return false }
         return try await !backups().hasSettings

@@ -52,27 +52,6 @@ struct RecoveryTarget {
         try await ask { try await $0.changeBackups(MethodPath.Backup.status) }
     }
 
-    /// A new cluster stores its level and settings moments after its first election.
-    private func require(_ condition: (SpineClient) async throws -> Bool, or reason: String)
-        async throws
-    {
-        let deadline = ContinuousClock.now + .seconds(connection.timeout)
-        try await ask { client in
-            while try await !condition(client) {
-                guard .now < deadline else { throw BackupProblem(.refused, reason) }
-                try await Task.sleep(for: .milliseconds(100))
-            }
-        }
-    }
-
-    func requireLevel() async throws {
-        try await require(
-            { try await $0.upgradeStatus().level >= 4 },
-            or:
-                "holds and replay need cluster level 4 (see `spinectl upgrade status`); below it, use `backup restore` or `backup revert`"
-        )
-    }
-
     /// The names of the archive's keyspaces of which the caller may not read everything.
     func unreadable(in chain: Chain) async throws -> [String] {
         guard let policy = try await ownPolicy(), let user = policy.users.values.first else {
@@ -149,11 +128,19 @@ struct RecoveryTarget {
     }
 
     func requireEncryption() async throws {
-        try await require(
-            { try await $0.isEncrypted() },
-            or:
-                "the backups are of an encrypted cluster, and this one would store the records in clear; start its members with an encryption key, or make the plan with --allow-unencrypted"
-        )
+        // A new cluster stores its settings moments after its first election.
+        let deadline = ContinuousClock.now + .seconds(connection.timeout)
+        try await ask { client in
+            while try await !client.isEncrypted() {
+                guard .now < deadline else {
+                    throw BackupProblem(
+                        .refused,
+                        "the backups are of an encrypted cluster, and this one would store the records in clear; start its members with an encryption key, or make the plan with --allow-unencrypted"
+                    )
+                }
+                try await Task.sleep(for: .milliseconds(100))
+            }
+        }
     }
 
     func requireRestored(at revisions: [String: UInt64]) async throws {

@@ -82,6 +82,12 @@ package final class Replay {
     ) async throws {
         (self.later, self.exclusions, self.workspace) = (later, exclusions, workspace)
         try exclusions.requireResolved()
+        if let until, until < later.start {
+            throw BackupProblem(
+                .refused,
+                "the replay would end at \(until), before its start at \(later.start); give a later --until"
+            )
+        }
         merges = MergeReview(scratch: workspace.scratch)
         returning = ReturningForgeries(scratch: workspace.scratch)
         summary = Summary(
@@ -194,7 +200,14 @@ package final class Replay {
         do {
             try await forEach { archived, choice in
                 switch choice {
-                case .selected(let transaction, nil): try await sender.add(transaction)
+                case .selected(let transaction, nil):
+                    precondition(
+                        transaction.time <= summary.until
+                            && keyspaces.contains(transaction.keyspace.whole)
+                            && !isExcluded(transaction),
+                        "\(transaction.keyspace)@\(transaction.revision) is not in the replay's plan"
+                    )
+                    try await sender.add(transaction)
                 case .selected(let transaction, let doubt?):
                     try sender.list(transaction, doubt.reason, isInWrongMerge: doubt.isInWrongMerge)
                 case .excluded: sender.leaveOut(archived)
@@ -212,6 +225,10 @@ package final class Replay {
         }
         (summary.replayed, summary.present, summary.review) = (
             sender.replayed, sender.present, sender.setAside
+        )
+        precondition(
+            summary.replayed + summary.present + summary.review == summary.selected,
+            "of \(summary.selected) transactions, \(summary.replayed) were replayed, \(summary.present) present and \(summary.review) set aside"
         )
         (summary.redundant, listed) = (sender.redundant, sender.listed)
         guard summary.review > 0 else { return }

@@ -1,3 +1,4 @@
+import BackupRepository
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -256,6 +257,15 @@ final class RevertScan {
         guard isRecord && !isOutside || has("$request/", last), !newest.isByRetention else {
             try skip()
             return nil
+        }
+        precondition(
+            history.before.map { $0.key == last.key } ?? true,
+            "revision \(last.modRevision) of \(keyspace) would return to another record's version")
+        guard history.before.map({ $0.modRevision <= last.modRevision }) ?? true else {
+            throw BackupProblem(
+                .malformed,
+                "the backups have the versions of a record of \(keyspace) out of order at revision \(last.modRevision); run `spinectl backup verify`"
+            )
         }
         let earlier = try history.before?.record().map {
             keyspace.isFHIR ? Self.asNewFHIRVersion($0) : $0

@@ -1,5 +1,4 @@
 import BackupRepository
-import Cryptography
 import Primitives
 import RecordModel
 import RecoveryAnalysis
@@ -22,27 +21,18 @@ package struct RevertedKeyspaces {
     /// - Parameter isRestored: whether the cluster was restored from the backups. Only shard maps keep their incarnations then.
     package init(
         undoing period: ClosedRange<UTCTime>, selection: RecordScope, plan: RestorePlan,
-        source: ChainSource, in chain: Chain, identities: [AgeIdentity], client: SpineClient,
+        source: ChainSource, client: SpineClient,
         isRestored: Bool, workspace: Workspace
     ) async throws {
         self.client = client
         for keyspace in try WholeKeyspace.all(in: source) {
             archived[keyspace.id.name] = keyspace.identity(in: source)
         }
-        var newest: [String: String]?
         for state in try await client.keyspaces() ?? [] where !state.deleting && !state.builtIn {
-            var identity: String?
-            if state.incarnation != 0, !isRestored || !state.shards.isEmpty {
-                identity = KeyspaceCreation.identity(
-                    of: state.name, KeyspaceCreation(replicas: 0, incarnation: state.incarnation))
-            } else if !isRestored {
-                // A member of release 0.2.0 does not say, so the end of the archive has to.
-                if newest == nil { newest = try await Self.newest(in: chain, identities) }
-                identity = newest?[state.name] ?? ""
-            }
-            // A member of release 0.2.0 has nothing by which to tell a restored sharded keyspace.
-            if identity == nil, !state.shards.isEmpty { identity = archived[state.name] ?? "" }
-            live.updateValue(identity, forKey: state.name)
+            let identity: String = KeyspaceCreation.identity(
+                of: state.name, KeyspaceCreation(replicas: 0, incarnation: state.incarnation))
+            live.updateValue(
+                isRestored && state.shards.isEmpty ? nil : identity, forKey: state.name)
         }
         for (name, lastSeen) in Self.deleted(during: period, plan, source, selection) {
             let isReused = archived[name] != nil || live[name] != nil
@@ -93,24 +83,6 @@ package struct RevertedKeyspaces {
             if isWritten || lastSeen < period.upperBound { found[part.keyspaceName] = lastSeen }
         }
         return found.sorted { $0.key < $1.key }.map { ($0, $1) }
-    }
-
-    /// By name, the identities of the keyspaces in the last complete manifest.
-    private static func newest(in chain: Chain, _ identities: [AgeIdentity]) async throws
-        -> [String: String]
-    {
-        let current = chain.entries.filter(\.origin.isCurrent)
-        guard let last = current.max(by: { $0.covered < $1.covered }) else { return [:] }
-        var found = Dictionary(last.parts.map { ($0.keyspaceName, $0.identity) }) { $1 }
-        // Only a point has the shard maps.
-        guard let point = current.last(where: { $0.kind == .point }) else { return found }
-        let details = try SealedDetails(
-            opening: try await chain.manifest(of: point), with: identities)
-        for (part, sealed) in zip(point.parts, details.keyspaces)
-        where last.part(part.identity) != nil {
-            if let map = sealed.metadata.shardMap { found[part.keyspaceName] = map.identity }
-        }
-        return found
     }
 
     private static func refusal(_ name: String, _ deletion: String, andCreated: Bool)

@@ -1,3 +1,4 @@
+import BackupRepository
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -23,15 +24,15 @@ final class StandingForgeries {
     }
 
     /// It may be repeated.
-    func placeMarks(on cluster: any ClusterAccess, _ workspace: Workspace) async throws {
+    func placeMarks(on cluster: any ClusterAccess) async throws {
         for (base, sorter) in marks {
             try await cluster.run(keyspace: base.name) { client in
                 do {
-                    try await Self.place(sorter, through: client, workspace)
+                    try await Self.place(sorter, through: client)
                 } catch let error as SpineError where error.cause == .permissionDenied {
-                    // Earlier releases need permission only for the reverted records.
-                    workspace.warn(
-                        "the patients of the kept records in \(base) are NOT marked: \(error.message)"
+                    throw BackupProblem(
+                        .refused,
+                        "the patients of the kept records in \(base) cannot be marked (\(error.message)), so no record was changed; have read and write permission on all of \(base) granted, or add --no-holds"
                     )
                 }
             }
@@ -39,20 +40,17 @@ final class StandingForgeries {
     }
 
     private static func place(
-        _ sorter: ExternalSorter, through client: SpineClient, _ workspace: Workspace
+        _ sorter: ExternalSorter, through client: SpineClient
     ) async throws {
-        guard try await client.readsMarks() else {
-            return workspace.warn(SpineClient.olderMembersWarning)
-        }
         let cursor = try sorter.cursor()
         var batch: [RecoveryHold] = []
         while let (key, value) = try cursor.next() {
             if let mark = RecoveryHold(key: Bytes(key), value: Bytes(value)) { batch.append(mark) }
             guard batch.count == RecoveryHold.batchMax else { continue }
-            try await client.place(marks: batch, workspace)
+            try await client.place(marks: batch)
             batch = []
         }
-        try await client.place(marks: batch, workspace)
+        try await client.place(marks: batch)
     }
 }
 

@@ -45,6 +45,7 @@ final class InProcessRecovery {
             chain, identities: backups.identities, excluding: exclusions, workspace: workspace)
         var plan: RecoveryPlan = try await planner.plan(method, cluster: "1", repository: "backups")
         if forecasts { try await planner.forecast(&plan, on: cluster.reconciled) }
+        try plan.requireRunnable()
         (self.plan, self.chain) = (plan, chain)
     }
 
@@ -90,8 +91,8 @@ final class InProcessRecovery {
     private func restore(_ plan: RecoveryPlan, _ bug: PlannerBug?) async throws {
         let (identities, exclusions) = (backups.identities, Exclusions(plan.exclusions))
         let point = try await RestorePlan(.time(plan.clean), in: chain, identities: identities)
-        let later = try await LaterTransactions(
-            after: point, in: chain, identities: identities, workspace: workspace)
+        let later = try await LaterReader(identities: identities, workspace: workspace)
+            .transactions(after: point, in: chain)
         let holds = try await LaterHolds(
             later, excluding: plan.unheld, until: plan.until, workspace: workspace)
         var source: any RestoreSource = try await ChainSource(

@@ -242,6 +242,33 @@ final class ArchiveModel {
     }
 
     /// A restore and its later transactions together give the final state, each change building on the one before.
+    /// A reader that has begun earlier gives exactly what a new one does.
+    private func checkSharedWalk(equals fresh: LaterTransactions, in chain: Chain) async throws {
+        let plan: RestorePlan = fresh.origin.plan
+        guard plan.cutTime != nil, plan.point.covered < plan.time else { return }
+        let reader = LaterReader(identities: identities, workspace: quiet)
+        let start = try await RestorePlan(
+            .time(max(plan.point.covered, plan.point.lastWrite)), in: chain,
+            base: plan.point.sequence, identities: identities)
+        _ = try await reader.transactions(after: start, in: chain)
+        let shared: LaterTransactions = try await reader.transactions(after: plan, in: chain)
+        if reader.walks == 1 { reached.insert("shared walk") }
+        func contents(_ later: LaterTransactions) async throws -> [String] {
+            var lines: [String] = [
+                "\(later.count) \(later.end) \(later.complete) \(later.deleted) \(later.recreated)"
+            ]
+            try await later.forEach { each in
+                lines += each.changes.map {
+                    "\(each.keyspace) \(VersionRow.encode($0.after)) \($0.before.map { VersionRow.encode($0) } ?? [])"
+                }
+            }
+            return lines
+        }
+        let (wanted, found) = (try await contents(fresh), try await contents(shared))
+        try require(
+            found == wanted, "after \(plan.time), a shared walk has \(found[0]), not \(wanted[0])")
+    }
+
     private func checkLater(than plan: RestorePlan, in chain: Chain) async throws {
         // It reads the archive several times, so only some runs have it.
         guard claims.count % 3 == 0 else { return }
@@ -255,8 +282,9 @@ final class ArchiveModel {
                 versions[id.whole.name, default: [:]][Bytes(row.key)] = try row.decoded()
             }
         }
-        let later = try await LaterTransactions(
-            after: plan, in: chain, identities: identities, workspace: quiet)
+        let later = try await LaterReader(identities: identities, workspace: quiet).transactions(
+            after: plan, in: chain)
+        try await checkSharedWalk(equals: later, in: chain)
         try require(later.gaps.isEmpty, "after \(plan.time): \(later.gaps)")
         try await later.forEach { transaction in
             for change in transaction.changes {

@@ -21,7 +21,8 @@ import Transfers
         let expected: Set = [
             "split", "merge", "created again", "later point", "deposed", "stalled",
             "several ancestors", "behind", "differential", "differential of a new shard",
-            "catalogue", "part of the chain", "later transactions", "cut at a moment",
+            "catalogue", "part of the chain", "later transactions", "shared walk",
+            "cut at a moment",
             "torn transaction",
         ]
         if chosen == nil { #expect(expected.subtracting(reached).sorted() == []) }

@@ -74,8 +74,8 @@ func balances(in source: any RestoreSource) async throws -> [UInt8: UInt8] {
             try await balances(in: source(plan, chain, share: [cluster.shards[1].keyspace.name]))
                 == [5: 1])
         var later: [Int] = []
-        try await LaterTransactions(
-            after: plan, in: chain, identities: identities, workspace: quiet
+        try await LaterReader(identities: identities, workspace: quiet).transactions(
+            after: plan, in: chain
         ).forEach {
             later.append($0.changes.count * ($0.lacksVersions ? -1 : 1))
         }
