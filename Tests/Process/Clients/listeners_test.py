@@ -38,7 +38,7 @@ def test_defaults_are_loopback_only(binaries, folder, name, text, step, hosts):
             assert "Socket" in created, created
 
 
-def test_fhir_commands_prefer_the_default_port_to_the_default_endpoint(binaries, folder):
+def test_fhir_commands_ask_the_default_endpoint(binaries, folder):
     """In a network namespace, because the ports are fixed."""
     if subprocess.run(["unshare", "--net", "true"], capture_output=True, check=False).returncode:
         pytest.skip("needs permission to create namespaces: run it as root")

@@ -4,8 +4,9 @@ import contextlib
 import random
 import string
 
+from Harness.calls import eventually
 from Harness.checks import check
-from Harness.cluster import log
+from Harness.cluster import PARTITIONED, log
 from lib import fhir, processes
 
 PATIENCE = 90
@@ -54,14 +55,32 @@ def test_an_idle_member_purges_its_log_and_tables_across_a_restart(clusters):
     assert holders(node, erased) >= {".log", ".sst"}
     expunge(node, "erased")
     cluster.restart(node)
+    [manifest] = node.data.rglob("MANIFEST-*")
+    is_new = manifest.stat().st_size > 4 << 20
     wait_purged(node, erased)
     with check("other records stay, and the member starts again"):
         assert ".sst" in holders(node, kept)
         processes.wait_until("the log line", lambda: "purged expunged records" in log(node), PATIENCE)
+        # It names the first and last key of the old tables. After a slow start, it is the new one, which begins long.
+        eventually("a new MANIFEST", lambda: not manifest.exists() or is_new)
         cluster.kill()
         cluster.serve()
         with contextlib.closing(fhir.Server(node.fhir)) as server:
             assert kept[3].encode() in server.get(f"Patient?family={kept[2]}").body
+
+
+def test_a_partitioned_base_is_purged_after_a_crash(clusters):
+    cluster = clusters.serving(nodes=1, sandbox=False).use_base(PARTITIONED)
+    node = cluster.nodes[0]
+    erased, kept = store(node, "erased"), store(node, "kept")
+    cluster.restart(node)
+    assert holders(node, erased) >= {".log", ".sst"}
+    expunge(node, "erased")
+    cluster.kill()
+    cluster.serve()
+    wait_purged(node, erased)
+    with contextlib.closing(fhir.Server(node.fhir)) as server:
+        assert kept[3].encode() in server.get(f"Patient?family={kept[2]}").body
 
 
 def test_a_member_that_is_down_delays_no_purge_for_long_and_gets_a_snapshot(clusters):

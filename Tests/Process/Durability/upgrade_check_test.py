@@ -76,9 +76,6 @@ class Upgrade:
         self.serial += 1
         client = services.Client(nodes or self.cluster.nodes)
         made = Prescription(prescriptions.prescription_id(self.serial, "Y99999"), "9990000018")
-        # A member that was killed applies the end of its log after it has started, and then follows the settings.
-        for node in client.nodes if signer else []:
-            processes.wait_until("the authorities", lambda node=node: b'used="1 certificate"' in self.cluster.get(f"{node.client}/metrics", 20), 60)
         client.ok("POST", PRESCRIBE, signer.signed(client, made.order()) if signer else made.order())
         return made
 

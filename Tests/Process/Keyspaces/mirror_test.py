@@ -5,6 +5,7 @@ import os
 import random
 import subprocess
 import time
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -15,6 +16,7 @@ from lib.backups import wait_archived
 from lib.cluster import free_base_port
 from lib.ledger import Ledger
 from lib.secured import write_secret
+from Recovery.relay import kill_at
 
 COUNTERS = [b"count/%d" % number for number in range(6)]
 
@@ -53,7 +55,7 @@ def test_a_cutover_under_load_and_its_rollback_lose_no_write(sites, spinectl, re
     old.ok("retention", "set", "--age", "30d")
     lease = source.call("LeaseGrant", {"TTL": 600})["ID"]
     source.put(b"leased", b"", lease=lease)
-    # Clients that know both clusters from the start would write to a target that is still empty and open.
+    # Before the mirror starts, the target is an ordinary keyspace.
     known = [old]
 
     def connect():
@@ -237,6 +239,61 @@ def test_a_fhir_base_is_mirrored_after_an_aborted_attempt(pair):
         assert [version["deletion"]["expunged"] for version in new.client(new.nodes[0], "fhir").records("History", {"key": b"Patient/b"})["versions"]] == [1]
         assert write(old, "a", "Late")[0] == 503 and fhir("GET", f"{old.nodes[0].fhir}/Patient/a")[0] == 503
         assert write(new, "a", "Moved")[0] == 200
+
+    def expunge(base, name):
+        status, outcome = fhir("POST", f"{base}/Patient/{name}/$expunge", {"resourceType": "Parameters"})
+        return status, "closed copy" in str(outcome)
+
+    back = Mirror(new, old, "--keyspace", "fhir")
+    with check("an expunge is refused while the closed side would keep the record, and reaches it once it follows"):
+        assert expunge(base, "a") == (409, True)
+        back.ok("start", "--until-caught-up")
+        assert expunge(base, "a") == (200, False)
+    with check("an abort first copies the expunges so far, and then leaves a closed copy too"):
+        write(new, "d", "Kept")
+        back.ok("abort")
+        assert old.client(old.nodes[0], "fhir").get(b"Patient/a", serializable=1)["count"] == 0
+        assert expunge(base, "d") == (409, True)
+        new.ok("retention", "hold", "release", "closed-copy", "--keyspace", "fhir")
+        assert expunge(base, "d") == (200, False)
+
+
+def test_a_moved_base_refuses_an_expunge_until_the_old_one_is_deleted(pair):
+    site = pair[0]
+    url = site.nodes[0].fhir
+    site.ok("keyspace", "create", "fhir-old")
+    eventually("the base", lambda: fhir("PUT", f"{url}-old/Patient/a", {"resourceType": "Patient", "id": "a"})[0] in (200, 201))
+    site.ok("keyspace", "partition", "fhir-old", "--into", "fhir-new", "--partitions", 2)
+    eventually("the new base", lambda: fhir("GET", f"{url}-new/Patient/a")[0] == 200)
+    assert fhir("POST", f"{url}-new/Patient/a/$expunge", {"resourceType": "Parameters"})[0] == 409
+    site.ok("keyspace", "delete", "fhir-old", "--confirm", "fhir-old")
+    assert fhir("POST", f"{url}-new/Patient/a/$expunge", {"resourceType": "Parameters"})[0] == 200
+
+
+def test_a_target_stays_closed_after_an_abort_of_its_first_copy(pair):
+    old, new = pair
+    old.ok("keyspace", "create", "bulk")
+    for number in range(3):
+        old.client(old.nodes[0], "bulk").put(b"%d" % number, os.urandom(1 << 20), timeout=30)
+
+    def aborted(name):
+        new.ok("keyspace", "create", name)
+        mirror, target = Mirror(old, new, "--keyspace", name, "--from-keyspace", "bulk"), new.client(new.nodes[0], name)
+        kill_at(SimpleNamespace(ctl=new.ctl()), new, ("Copy", 1), ["mirror", "start", *mirror.words])
+        assert mirror.json("status")["target_state"] == "loading"
+        mirror.ok("abort")
+        assert is_closed(target.put, b"k", b"v") and target.get(b"0", serializable=1)["count"] == 0
+        return mirror, target
+
+    with check("it can be mirrored again"):
+        mirror, target = aborted("again")
+        mirror.ok("start", "--until-caught-up")
+        assert mirror.json("verify")["versions"] == 3
+    with check("it can be opened"):
+        mirror, target = aborted("opened")
+        mirror.ok("abort", "--open-target")
+        target.put(b"k", b"v")
+        assert [kv["key"] for kv in stored(target)] == [b"k"]
 
 
 @pytest.mark.full

@@ -55,6 +55,7 @@ def exposed(clusters, nodes=1, **options):
     for node in cluster.nodes:
         cluster.changed[node.name] = {"--listen-client-urls": f"{node.scheme}://0.0.0.0:{node.client_port}",
                                       "--listen-fhir-urls": f"{node.scheme}://0.0.0.0:{node.fhir_port}"}
+        cluster.extra[node.name] += [] if cluster.secure else ["--external-tls"]
     return cluster
 
 
@@ -87,6 +88,30 @@ def refusal(cluster):
     result = subprocess.run([str(word) for word in cluster.command(node)], capture_output=True, text=True, timeout=30, check=False)
     assert result.returncode in (1, 64) and not node.data.exists(), result
     return result.stderr
+
+
+def test_no_password_or_token_crosses_the_network_in_clear_text(clusters, other_host, folder):
+    cluster = exposed(clusters)
+    node = cluster.nodes[0]
+    listeners, cluster.extra[node.name] = dict(cluster.changed[node.name]), []
+    for flag, url in listeners.items():
+        with check(f"a member does not start with such {flag}"):
+            cluster.changed[node.name] = {flag: url}
+            error = refusal(cluster)
+            assert f"{flag}: {url}" in error and "--cert-file" in error and "--external-tls" in error
+    cluster.changed[node.name], cluster.extra[node.name] = listeners, ["--external-tls"]
+    users = auth.Users(cluster.serve(), cluster.binaries)
+    (folder / "token").write_text(users.token("root"))
+    ctl = Spinectl(cluster.binaries, dict(users.ctl("root").environment))
+    for host in (OTHER, HOST):
+        for words in (["get", "k", "--endpoints", f"{host}:{node.client_port}"],
+                      ["ods", "status", "--url", f"http://{host}:{node.fhir_port}/fhir", "--token-file", folder / "token"]):
+            with check(f"spinectl {words[0]} sends credentials to {host} only if it is this host, or that is allowed"):
+                if host == OTHER:
+                    ctl.fails(*words, saying=f"would reach {OTHER} in clear text")
+                    ctl.environment["SPINE_ALLOW_CLEAR_TEXT"] = "1"
+                ctl.ok(*words)
+                ctl.environment.pop("SPINE_ALLOW_CLEAR_TEXT", None)
 
 
 def test_another_host_is_served_only_while_authentication_is_on(clusters, other_host):

@@ -149,6 +149,25 @@ import WireProtocol
                 .lastEntry == 1)
     }
 
+    @Test(arguments: [false, true])
+    func aQueryIsAuditedEvenIfItsCallerHasJustLostItsAuthority(isDisabled: Bool) async throws {
+        try await controller.update {
+            try $0.apply(.setAuditing(.default, reads: true, writes: false))
+            $0.users["leaver"] = $0.users["root"]
+        }
+        let ticket: Admission = try controller.admit(
+            .certificate("leaver"), to: EntryPoint(.keys), under: controller.cache.snapshot,
+            isStream: true, bytes: 0, .system
+        ).get()
+        try await controller.update {
+            if isDisabled { $0.isEnabled = false } else { $0.users["leaver"] = nil }
+        }
+        let origin = HTTPRequestOrigin(peer: nil, requestID: nil, ticket: ticket)
+        let before: Int = controller.audit.queuedBytes
+        SecuredStore(controller).audit(returning: [[1]], RequestContext(origin, keyspace: .default))
+        #expect(controller.audit.queuedBytes > before)
+    }
+
     /// No writer runs, so each wait ends at its limit.
     @Test func aDurableResponseFailsIfItsEntryIsNotWritten() async throws {
         try await controller.update {

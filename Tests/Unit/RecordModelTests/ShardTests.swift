@@ -149,7 +149,7 @@ import Testing
         check(page, \.encoded) { try TransferPage(decoding: $0) }
         let steps: [TransferCommand.Step] = [
             .begin(cursor: [1]), .copy(rows: [2], cursor: [], page.point), .open(extras),
-            .open(nil), .abandon, .release,
+            .open(nil), .abandon, .discard, .release,
         ]
         let reads: [TransferRead] = [
             .status, .extras, .size, .splitKey(.bytes(3)), .presence([[1], [2, 3]]), .unindexed,

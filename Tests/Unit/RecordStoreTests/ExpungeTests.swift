@@ -20,6 +20,20 @@ import Testing
         try dump(shard.engine).joined().contains { $0.firstRange(of: bytes("SECRET")) != nil }
     }
 
+    /// Afterwards, a flush and a crash would leave no entry whose replay asks for the purge.
+    @Test func aPurgeIsAnnouncedBeforeTheCommit() throws {
+        let shard = try Shard(.fhir)
+        var announcedAt: [LogIndex] = []
+        for (index, body) in [Command.Body.operation(put("a", "1")), .expunge(key: bytes("a"))]
+            .enumerated()
+        {
+            _ = try shard.store.applySome([entry(UInt64(index + 1), body)], capturing: false) {
+                announcedAt.append(shard.store.appliedIndex)
+            }
+        }
+        #expect(announcedAt == [LogIndex(1)] && shard.store.appliedIndex == LogIndex(2))
+    }
+
     @Test func noRowKeepsAValueOrTerm() throws {
         let shard = try Shard(.fhir)
         try shard.run(.derived(.begin(generation: 7, definition: [], replacing: 0)))

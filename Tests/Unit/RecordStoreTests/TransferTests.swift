@@ -75,6 +75,19 @@ import Testing
         }
     }
 
+    /// `abandon` keeps its meaning for the logs of release 0.5.0.
+    @Test(arguments: [TransferCommand.Step.abandon, .discard])
+    func onlyADiscardedTargetStaysClosed(end: TransferCommand.Step) throws {
+        let shard = try Shard()
+        _ = try step(.begin(cursor: [1]), shard).get()
+        _ = try step(.copy(rows: row("a", at: 2), cursor: [2], nil), shard).get()
+        _ = try step(end, shard).get()
+        #expect(try shard.rows(.current).isEmpty)
+        #expect(
+            try Shard(engine: shard.engine).refusal(put("b", "1"))
+                == (end == .discard ? .closed : nil))
+    }
+
     @Test func aFenceSurvivesARestartAndStopsLeasesFromExpiring() throws {
         let shard = try Shard()
         try shard.run(.lease(.grant(LeaseID(7), seconds: 60)))

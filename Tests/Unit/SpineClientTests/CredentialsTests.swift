@@ -62,6 +62,19 @@ import WireProtocol
         #expect(results == ["refused", "2"] && calls == ["login", "login", "put a"])
     }
 
+    @Test(arguments: [
+        ("spine.example:2379", false), ("http://192.0.2.1:2379", false),
+        ("127.0.0.1.example:2379", false),
+        ("https://spine.example:2379", true), ("localhost:2379", true), ("[::1]:2379", true),
+        ("unix:///spine", true),
+    ])
+    func aPasswordGoesToAnotherHostOnlyWithTLS(endpoint: String, isSafe: Bool) throws {
+        var settings = SpineClient.Settings()
+        #expect(((try? ClearText.refuse(["127.0.0.1:2379", endpoint], settings)) != nil) == isSafe)
+        settings.allowsClearText = true
+        try ClearText.refuse([endpoint], settings)
+    }
+
     @Test func thePasswordIsNeverPrinted() throws {
         var settings = SpineClient.Settings()
         settings.credentials = try .fromEnvironment([

@@ -9,7 +9,8 @@ package enum RejoinMark {
     /// Other files are an operator's, and stay. So do the audit journal, whose entries the successor stores, and the keys
     /// that it needs.
     private static let ownNames: Set<String> = [
-        "identity", "origin", "addresses", "peers", "starts", "begun", "promise", "rebuild",
+        "identity", "origin", "addresses", "peers", "starts", "applied", "begun", "promise",
+        "rebuild",
         "disputes", "scrub", "restored", "restored-policy", "state.incoming", "state.damaged",
         "state.discarded", "replicas", "restored-keyspaces", RunRecord.fileName,
         StoppedDirectory.markName,
