@@ -13,7 +13,7 @@ extension Command {
         writer.write(id.node.rawValue)
         writer.writeVarint(id.incarnation)
         writer.writeVarint(id.sequence)
-        if body.guardsTerms || body.hasUnion { writer.write(BodyTag.levelSix) }
+        if body.needsLevelSix { writer.write(BodyTag.levelSix) }
         if let actor {
             writer.write(BodyTag.actor)
             writer.writeLengthPrefixed(actor.utf8)
@@ -209,7 +209,7 @@ extension Command {
         default:
             throw .invalid(field: "body", offset: at)
         }
-        guard isLevelSix == (body.guardsTerms || body.hasUnion) else {
+        guard isLevelSix == body.needsLevelSix else {
             throw .invalid(field: "level", offset: at)
         }
         try reader.expectEnd()
@@ -236,7 +236,7 @@ extension Command {
         static let transfer: UInt8 = 18
         static let transaction: UInt8 = 19
         static let checkedWrite: UInt8 = 20
-        /// Not a body: it precedes a command that has a put with `guardsTerms`.
+        /// Not a body: it precedes a command that `needsLevelSix`.
         static let levelSix: UInt8 = 21
     }
 }

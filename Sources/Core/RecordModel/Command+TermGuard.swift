@@ -4,6 +4,11 @@ import Primitives
 // puts with `guardsTerms`, and apply refuses them where the record has terms.
 
 extension Command.Body {
+    var needsLevelSix: Bool {
+        if case .transfer(let command) = self { return command.step == .discard }
+        return guardsTerms || hasUnion
+    }
+
     var guardsTerms: Bool {
         switch self {
         case .operation(let operation): operation.guardsTerms
