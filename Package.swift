@@ -334,7 +334,7 @@ let package = Package(
                 "FHIRTerminology", "FHIRValidation",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "NHSRecords", "RocksDBEngine", "StorageEngine", nioCore, nioHTTP1,
-                "FHIRSearch", "SpineClient", log,
+                "FHIRSearch", log,
             ],
             swiftSettings: strict),
         .target(

@@ -2,6 +2,7 @@ import Logging
 import NIOPosix
 import RPC
 import TransportSecurity
+import WireProtocol
 
 /// Where a node is found.
 struct Endpoint: Hashable, Sendable {
@@ -61,5 +62,23 @@ struct Endpoint: Hashable, Sendable {
     var description: String {
         if isSocket { return "\(isSecure == true ? "unixs" : "unix")://\(host)" }
         return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+    }
+}
+
+extension SpineClient {
+    /// Throws if credentials would reach another host without TLS, although nobody has chosen that with `http://`.
+    package static func refuseClearText(to endpoints: [String], _ security: Security?)
+        throws(SpineError)
+    {
+        for text in endpoints where security == nil {
+            let endpoint: Endpoint = try Endpoint(text)
+            guard endpoint.isSecure == nil, !Spine_V1_FHIRPortsResponse.isLoopback(endpoint.host)
+            else { continue }
+            throw SpineError(
+                code: .invalidArgument,
+                message: "the password or token would reach \(endpoint.host) in clear text. "
+                    + "Write the endpoint as https://\(text), or as http://\(text) to choose clear text"
+            )
+        }
     }
 }

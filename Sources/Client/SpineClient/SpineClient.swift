@@ -24,11 +24,9 @@ public final class SpineClient: Sendable {
         /// TLS. Endpoints that begin with `https://` always use it, those with `http://` never;
         /// the others use it when this is given.
         public var security: Security?
-        /// For a cluster with authentication. Endpoints on other hosts then need TLS, or ``allowsClearText``.
+        /// For a cluster with authentication. An endpoint on another host then needs ``security`` or a scheme. With
+        /// `http://`, the password travels in clear text.
         public var credentials: Credentials?
-        /// Sends passwords and tokens to other hosts without TLS, for a network that a service mesh or tunnel encrypts.
-        /// The default is true only if the environment has `SPINE_ALLOW_CLEAR_TEXT=1`.
-        public var allowsClearText: Bool = ClearText.isAllowed
         /// Marks the client's writes as those of a revert, so that a replay knows which writes they undo.
         package var isReverting = false
         /// Repeats a request that a limit has refused, within `timeout`. For commands of many steps.
@@ -93,7 +91,9 @@ public final class SpineClient: Sendable {
     public convenience init(
         endpoints: [String], keyspace: String = "default", settings: Settings = Settings()
     ) throws(SpineError) {
-        if settings.credentials != nil { try ClearText.refuse(endpoints, settings) }
+        if settings.credentials != nil {
+            try Self.refuseClearText(to: endpoints, settings.security)
+        }
         let endpoints = try endpoints.map { text throws(SpineError) in try Endpoint(text) }
         func isSecure(_ endpoint: Endpoint) -> Bool {
             endpoint.isSecure ?? (settings.security != nil)

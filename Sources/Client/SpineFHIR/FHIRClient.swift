@@ -23,11 +23,8 @@ public final class FHIRClient: Sendable {
         public var timeout: Duration = .seconds(30)
         /// For `https` endpoints. Without it they must have a certificate that the system trusts.
         public var security: Security?
-        /// For a cluster with authentication. Endpoints on other hosts then need TLS, or ``allowsClearText``.
+        /// For a cluster with authentication. Use TLS with it, or tokens travel in clear text.
         public var authentication: Authentication?
-        /// Sends passwords and tokens to other hosts without TLS, for a network that a service mesh or tunnel encrypts.
-        /// The default is true only if the environment has `SPINE_ALLOW_CLEAR_TEXT=1`.
-        public var allowsClearText: Bool = ClearText.isAllowed
 
         /// The defaults.
         public init() {}
@@ -55,11 +52,6 @@ public final class FHIRClient: Sendable {
         guard settings.timeout > .zero else { throw .invalid("the timeout must be positive") }
         if settings.security != nil, let plain = bases.first(where: { !$0.isSecure }) {
             throw .invalid("Settings.security needs https endpoints, but one is \(plain.url)")
-        }
-        if settings.authentication != nil, !settings.allowsClearText,
-            let objection = ClearText.objection(to: bases.filter { !$0.isSecure }.map(\.host))
-        {
-            throw .invalid(objection)
         }
         var security: ClientSecurity?
         if bases.contains(where: \.isSecure) {

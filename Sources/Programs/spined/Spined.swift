@@ -262,8 +262,6 @@ struct Spined: AsyncParsableCommand {
             configuration.joinsExisting || RejoinMark.exists(in: configuration.dataDirectory)
         let manager = ServiceManager(logger: logger)
         manager.starting("Opening the data directory")
-        try safety.requireEncryption(of: configuration.clientListeners, "--listen-client-urls")
-        try safety.requireEncryption(of: fhirURLs, "--listen-fhir-urls")
         let upgrade = UpgradeCheck(
             isInsecure: safety.insecure, isSandbox: safety.sandbox, fhirListeners: fhirURLs,
             verifiesClients: !clientSecurity.trustedCaFile.isEmpty,

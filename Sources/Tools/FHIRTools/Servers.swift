@@ -1,7 +1,6 @@
 import SpineFHIR
 import Foundation
 import Logging
-import SpineClient
 import TransportSecurity
 
 /// The base URLs of one cluster, and how to connect to them.
@@ -53,11 +52,6 @@ package struct Servers: Sendable {
             throw ToolError(
                 "\(side.flagPrefix)cacert and \(side.flagPrefix)cert need https URLs, but \(side.urlFlag) has \(plain.url)"
             )
-        }
-        if token != nil, !ClearText.isAllowed,
-            let objection = ClearText.objection(to: bases.filter { !$0.isSecure }.map(\.host))
-        {
-            throw ToolError("\(side.urlFlag): \(objection)")
         }
         guard bases.contains(where: \.isSecure) else {
             security = nil

@@ -55,7 +55,6 @@ def exposed(clusters, nodes=1, **options):
     for node in cluster.nodes:
         cluster.changed[node.name] = {"--listen-client-urls": f"{node.scheme}://0.0.0.0:{node.client_port}",
                                       "--listen-fhir-urls": f"{node.scheme}://0.0.0.0:{node.fhir_port}"}
-        cluster.extra[node.name] += [] if cluster.secure else ["--external-tls"]
     return cluster
 
 
@@ -90,28 +89,15 @@ def refusal(cluster):
     return result.stderr
 
 
-def test_no_password_or_token_crosses_the_network_in_clear_text(clusters, other_host, folder):
-    cluster = exposed(clusters)
-    node = cluster.nodes[0]
-    listeners, cluster.extra[node.name] = dict(cluster.changed[node.name]), []
-    for flag, url in listeners.items():
-        with check(f"a member does not start with such {flag}"):
-            cluster.changed[node.name] = {flag: url}
-            error = refusal(cluster)
-            assert f"{flag}: {url}" in error and "--cert-file" in error and "--external-tls" in error
-    cluster.changed[node.name], cluster.extra[node.name] = listeners, ["--external-tls"]
-    users = auth.Users(cluster.serve(), cluster.binaries)
+def test_credentials_reach_another_host_in_clear_text_only_by_choice(clusters, other_host, folder):
+    cluster = exposed(clusters).serve()
+    port, users = cluster.nodes[0].client_port, auth.Users(cluster, cluster.binaries)
     (folder / "token").write_text(users.token("root"))
-    ctl = Spinectl(cluster.binaries, dict(users.ctl("root").environment))
-    for host in (OTHER, HOST):
-        for words in (["get", "k", "--endpoints", f"{host}:{node.client_port}"],
-                      ["ods", "status", "--url", f"http://{host}:{node.fhir_port}/fhir", "--token-file", folder / "token"]):
-            with check(f"spinectl {words[0]} sends credentials to {host} only if it is this host, or that is allowed"):
-                if host == OTHER:
-                    ctl.fails(*words, saying=f"would reach {OTHER} in clear text")
-                    ctl.environment["SPINE_ALLOW_CLEAR_TEXT"] = "1"
-                ctl.ok(*words)
-                ctl.environment.pop("SPINE_ALLOW_CLEAR_TEXT", None)
+    ctl = users.ctl("root")
+    for words in (["get", "k"], ["ods", "status", "--token-file", folder / "token"]):
+        ctl.fails(*words, "--endpoints", f"{OTHER}:{port}", saying=f"would reach {OTHER} in clear text")
+        ctl.ok(*words, "--endpoints", f"http://{OTHER}:{port}")
+        ctl.ok(*words, "--endpoints", f"{HOST}:{port}")
 
 
 def test_another_host_is_served_only_while_authentication_is_on(clusters, other_host):

@@ -63,16 +63,16 @@ import WireProtocol
     }
 
     @Test(arguments: [
-        ("spine.example:2379", false), ("http://192.0.2.1:2379", false),
+        ("spine.example:2379", false), ("192.0.2.1:2379", false), ("http://192.0.2.1:2379", true),
         ("127.0.0.1.example:2379", false),
         ("https://spine.example:2379", true), ("localhost:2379", true), ("[::1]:2379", true),
         ("unix:///spine", true),
     ])
-    func aPasswordGoesToAnotherHostOnlyWithTLS(endpoint: String, isSafe: Bool) throws {
-        var settings = SpineClient.Settings()
-        #expect(((try? ClearText.refuse(["127.0.0.1:2379", endpoint], settings)) != nil) == isSafe)
-        settings.allowsClearText = true
-        try ClearText.refuse([endpoint], settings)
+    func clearTextToAnotherHostMustBeChosen(endpoint: String, isAllowed: Bool) throws {
+        #expect(
+            ((try? SpineClient.refuseClearText(to: ["127.0.0.1:2379", endpoint], nil)) != nil)
+                == isAllowed)
+        try SpineClient.refuseClearText(to: [endpoint], SpineClient.Security())
     }
 
     @Test func thePasswordIsNeverPrinted() throws {

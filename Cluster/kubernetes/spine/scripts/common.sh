@@ -84,8 +84,7 @@ ctl_as() {
         fi
     done
     options=(--endpoints "${endpoints#,}")
-    # The chart allows http only with the value `insecure`.
-    if [ "$SCHEME" = http ]; then export SPINE_ALLOW_CLEAR_TEXT=1; else options+=(--cacert /etc/spine/ca/ca.crt); fi
+    [ "$SCHEME" = http ] || options+=(--cacert /etc/spine/ca/ca.crt)
     [ ! -d /etc/spine/admin ] || options+=(--cert /etc/spine/admin/tls.crt --key /etc/spine/admin/tls.key)
     if [ -d /etc/spine/auth ]; then
         [ "$role" = root ] || user=kubernetes-operator

@@ -67,10 +67,9 @@ actor TokenCache {
         case .login(let credentials, let endpoints):
             var own = SpineClient.Settings()
             (own.timeout, own.security) = (settings.timeout, settings.security)
-            own.allowsClearText = settings.allowsClearText
             let client: SpineClient
             do throws(SpineError) {
-                try ClearText.refuse(endpoints, own)
+                try SpineClient.refuseClearText(to: endpoints, own.security)
                 client = try SpineClient(endpoints: endpoints, settings: own)
             } catch {
                 throw .invalid("the login's endpoints: \(error.message)")

@@ -6,7 +6,6 @@ package struct BaseURL: Sendable {
     package let url: String
     /// What precedes the paths of PDS and EPS. They are mounted beside `/fhir` or `/fhir-NAME`, or else at the origin.
     package let root: String
-    package let host: String
     package let isSecure: Bool
 
     /// - Parameter mayBeOrigin: whether it may lack a path, as behind a proxy, or at another product.
@@ -27,7 +26,7 @@ package struct BaseURL: Sendable {
         let isMounted = segments.last == "/fhir" || segments.last?.hasPrefix("/fhir-") == true
         url = origin + segments.joined()
         root = origin + (isMounted ? segments.dropLast().joined() : "")
-        (self.host, isSecure) = (host, scheme == "https")
+        isSecure = scheme == "https"
     }
 }
 

@@ -69,22 +69,22 @@ struct FHIRConnectionOptions: ParsableArguments {
     func servers() throws -> Servers {
         let selection = try ContextSelection.select(
             named: context, hasAddress: namedURL != nil || endpoints != nil)
-        let urls = try namedURL ?? urls(in: selection)
-        // The context's certificates may be for the client port alone.
-        let tls = try Servers.bases(urls).contains(where: \.isSecure) ? selection?.context : nil
         let stored = selection?.context[.tokenFile]
         let named = tokenFile ?? (selection?.isExplicit == true ? stored : nil)
         let token =
             named.map(AccessToken.file)
             ?? ContextSelection.variable("SPINE_FHIR_TOKEN").map(AccessToken.text)
             ?? stored.map(AccessToken.file)
+        let urls = try namedURL ?? urls(in: selection, hasToken: token != nil)
+        // The context's certificates may be for the client port alone.
+        let tls = try Servers.bases(urls).contains(where: \.isSecure) ? selection?.context : nil
         return try Servers(
             urls: urls, timeout: timeout, cacert: cacert ?? tls?[.cacert] ?? "",
             cert: cert ?? tls?[.cert] ?? "", key: key ?? tls?[.key] ?? "", token: token,
             outage: Outage(firstContactSeconds: firstContactSeconds) { complain(printable($0)) })
     }
 
-    private func urls(in selection: ContextSelection?) throws -> String {
+    private func urls(in selection: ContextSelection?, hasToken: Bool) throws -> String {
         let stored: ClusterContext? = selection?.context
         if endpoints == nil, let urls = stored?[.fhirURL] { return urls }
         func path(_ option: String?, _ field: ClusterContext.Field) -> String? {
@@ -93,13 +93,17 @@ struct FHIRConnectionOptions: ParsableArguments {
         let files = SpineClient.Security(
             authorities: path(cacert, .cacert), certificate: path(cert, .cert), key: path(key, .key)
         )
-        let finder = FHIRPortFinder(
-            security: files.authorities != nil || files.certificate != nil ? files : nil,
-            timeout: .seconds(min(timeout, 10)))
+        let security: SpineClient.Security? =
+            files.authorities != nil || files.certificate != nil ? files : nil
+        let finder = FHIRPortFinder(security: security, timeout: .seconds(min(timeout, 10)))
         if endpoints == nil, let selection, stored?[.endpoints] == nil {
             return try selection.required(.fhirURL, or: "--url or --endpoints")
         }
         let named: String = endpoints ?? stored?[.endpoints] ?? Self.defaultEndpoint
+        if hasToken {
+            try SpineClient.refuseClearText(
+                to: named.split(separator: ",").map(String.init), security)
+        }
         let patience = Duration.seconds(firstContactSeconds)
         return try waitFor { try await finder.urls(of: named, retryingFor: patience) }
     }

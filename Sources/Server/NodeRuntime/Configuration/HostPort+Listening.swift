@@ -37,8 +37,8 @@ extension HostPort {
             || (try? SocketAddress(ipAddress: host, port: 0))?.isLocal == true
     }
 
-    /// Whether another host could read its traffic, or pose as either end.
-    package var isUnprotected: Bool { !isSecure && !isLocal }
+    /// Whether another host could pose as the member with this peer URL.
+    var isUnprotected: Bool { !isSecure && !isLocal }
 
     /// The addresses to bind for these URLs, each once.
     ///

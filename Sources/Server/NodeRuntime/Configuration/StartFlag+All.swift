@@ -7,7 +7,7 @@ extension StartFlag {
     /// Flags that etcd does not have, and that are written as etcd's are.
     private static let own: [StartFlag] = [
         "direct-reads", "fhir-referential-integrity", "disable-console", "no-self-rebuild",
-        "insecure", "sandbox", "external-tls", "allow-unencrypted",
+        "insecure", "sandbox", "allow-unencrypted",
     ].map {
         StartFlag($0, isBoolean: true, .served)
     }
