@@ -279,7 +279,7 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
     directory.load([row("Y99999", "RENAMED")], replace=True).ok()
     period = ["--from", start, "--to", backups.now()]
     backups.wait_archived(spinectl, plain_cluster)
-    table = spinectl.ok("backup", "impact", *archive, *period, "--out", folder / "impact").stdout
+    table = plain_cluster.ok("backup", "impact", *archive, *period, "--out", folder / "impact")
     named = f"Y99999 ({PRACTICES[0][1]})"
     assert named in table and "$ods/head/epraccur" in table and named in (folder / "impact/all.csv").read_text()
 

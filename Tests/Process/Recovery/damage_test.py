@@ -21,9 +21,9 @@ def create(site, at, name, *words):
 class Source:
     """One node with backups."""
 
-    def __init__(self, site, level=3):
-        self.site, self.level, self.repository = site, level, site.path("repository")
-        self.cluster = site.cluster(flags=["--max-cluster-level", str(level)])
+    def __init__(self, site):
+        self.site, self.repository = site, site.path("repository")
+        self.cluster = site.cluster()
         self.at = endpoints(self.cluster)
         self.archive = ["--repository", self.repository, *site.identity]
 
@@ -42,10 +42,9 @@ class Source:
 
     @contextmanager
     def resharding(self):
-        """Below level 3, the archive starts again with a point."""
-        expected = self.points() + (self.level < 3)
+        """The archive continues without a new point."""
+        expected = self.points()
         yield
-        processes.wait_until("a new point", lambda: self.points() >= expected, PATIENCE, 0.5)
         self.archived()
         assert self.points() == expected
 
@@ -75,9 +74,8 @@ def outliers(timeline):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("level", [2, 3])
-def test_damage_is_found_across_splits_and_merges(site, level):
-    source = Source(site, level)
+def test_damage_is_found_across_splits_and_merges(site):
+    source = Source(site)
     source.create("people", "--sharded")
     source.create("fhir-trial")
     source.put("people", b"penicillin")

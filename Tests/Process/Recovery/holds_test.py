@@ -177,10 +177,6 @@ def test_every_kind_of_restore_holds_in_a_partitioned_base(site):
 def test_holds_survive_a_backup_and_a_move_into_partitions(site):
     cluster = site.cluster()
     incident = Incident(site, cluster)
-    with check("below level 4 there are none, and the restore says so"):
-        old = site.cluster(flags=["--max-cluster-level", "3"])
-        assert "NO HOLDS" in site.ctl.ok(*incident.restore, *endpoints(old)).stderr
-        old.kill()
     cluster.ok(*incident.revert)
     reverted = moment()
     client(cluster).ok(incident.open.cancel())

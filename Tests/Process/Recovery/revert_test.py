@@ -19,10 +19,10 @@ from NHS.scr_client import SCR
 
 
 class Site:
-    def __init__(self, clusters, base, level=6):
+    def __init__(self, clusters, base):
         self.base, self.honest, self.intruder = base, Receiver(), Receiver()
         flags = ["--eps-base", base, "--scr-base", base, "--fhir-subscription-hosts", f"{self.honest.address},{self.intruder.address}"]
-        self.cluster = eps_client.ready(clusters.serving(nodes=1, flags=[*flags, "--max-cluster-level", str(level)]).use_base(base))
+        self.cluster = eps_client.ready(clusters.serving(nodes=1, flags=flags).use_base(base))
         self.node, self.ctl = self.cluster.nodes[0], Spinectl(clusters.binaries)
         self.server, identity = at(self.node, base), clusters.folder / f"{base}.txt"
         self.archive = ["--repository", clusters.folder / f"{base}-repository", "--identity", identity]
@@ -152,7 +152,7 @@ def test_a_kept_record_gets_its_restriction_back(site):
             labelled(name, codes[index], **more)
         times.append(backups.now())
     revert = site.reverting(*times[:2])
-    lines = site.ctl.json("backup", "impact", *site.archive, "--from", times[0], "--to", times[1])["lines"]
+    lines = site.cluster.json("backup", "impact", *site.archive, "--from", times[0], "--to", times[1])["lines"]
     assert {line["patient"] for line in lines if line["description"] == "not undone, check the record: patient changed: birthDate"} == set(labels)
     assert site.cluster.json(*revert)["amended"] == 2
     found = [expect(200, site.server.get(f"Patient/{name}")) for name in labels]
@@ -225,7 +225,7 @@ def test_the_impact_is_reported_and_undone_requests_can_be_repeated(site, folder
             for path in (folder / "impact/organisations").iterdir()}
     dispensed = f"prescription dispensed: {prescription.id}: Amoxicillin 250mg capsules (Item fully dispensed)"
     assert (sent[pharmacy][-1], sent["A12345"][-1]) == (dispensed, "SCR opt-out")
-    table = site.ctl.ok(*impact, "--from", start, "--to", end).stdout
+    table = site.cluster.ok(*impact, "--from", start, "--to", end)
     assert dispensed in table and {other in line for line in table.splitlines() if "not undone, check" in line} == {True}
 
 
@@ -289,25 +289,9 @@ def test_a_write_that_is_dated_before_the_end_of_the_archive_but_follows_it_is_r
     last = archived()
     cluster.ok("backup", "disable")
     spinectl, impact = Spinectl(clusters.binaries), ["backup", "impact", *archive, "--from", start, "--to"]
-    assert "may lack the period's last writes" in spinectl.ok(*impact, last).stderr
+    assert "may lack the period's last writes" in spinectl.fails(*impact, last)
     assert "may lack" not in spinectl.ok(*impact, end).stderr
     assert "may lack the period's last writes (backups are disabled)" in cluster.run(*revert, last, "--dry-run", code=0).stderr
-
-
-@pytest.mark.full
-def test_below_level_four_the_intruders_subscription_still_goes(clusters):
-    site = Site(clusters, "fhir", level=3)
-    assert write(site.server, "victim", "Elm")
-    start = backups.now()
-    expect(204, site.server.request("DELETE", "Patient/victim"))
-    for name in ("edited", "planted"):
-        expect(201, subscribe(site.server, name, site.intruder, "Oak"))
-    end = backups.now()
-    expect(200, subscribe(site.server, "edited", site.intruder, "Elm"))
-    said = site.ctl.ok(*site.reverting(start, end), *backups.endpoints(site.cluster))
-    assert "below cluster level 4" in said.stderr and "1 restored, 1 deleted, 0 kept, 0 already as before, 1 amended" in said.stdout
-    assert wait_for_status(site.server, "edited", "off") and not site.intruder.requests
-    site.close()
 
 
 @pytest.mark.full
