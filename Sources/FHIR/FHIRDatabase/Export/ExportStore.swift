@@ -15,9 +15,9 @@ struct ExportStore: Sendable {
     /// Chunks that are searched for a file's first line. If that settles nothing, the file is listed.
     private static let exportProbeChunks = 3
 
-    /// The lines of an export have the tags, but the rows of a view may not.
+    /// No line or row tells of a record that is missing.
     private static let marksNotice =
-        "Some records are doubtful after a recovery or an undone merge. A view shows which only if it has a column for the tags of the system \(RecoveryHold.tagSystem)"
+        "Some records are doubtful after a recovery or an undone merge, and others may be missing. Doubtful ones have a tag of the system \(RecoveryHold.tagSystem)"
 
     /// Finds the job's files, and stores it.
     ///
