@@ -53,6 +53,10 @@ struct FHIRListeners {
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
         common.bases = bases
+        common.acceptsWrites = { owner, base in
+            services.first { $0.value == owner }.map { follower.acceptsWrites($0.key, in: base) }
+                ?? true
+        }
         var servers: [FHIRHTTPServer] = []
         for url in urls {
             var settings = common
@@ -93,17 +97,15 @@ struct FHIRListeners {
             })
     }
 
+    private static let services: [ClusterSettings.Name: RecordOwner] = [
+        .pdsBase: NHSService.pds, .nrlBase: NHSService.nrl, .epsBase: NHSService.eps,
+        .scrBase: NHSService.scr, .odsBase: NHSService.ods,
+    ]
+
     private static func hasRecords(
         of setting: ClusterSettings.Name, in base: String, _ db: Database
     ) async throws -> Bool {
-        let owner: RecordOwner =
-            switch setting {
-            case .pdsBase: NHSService.pds
-            case .nrlBase: NHSService.nrl
-            case .epsBase: NHSService.eps
-            case .scrBase: NHSService.scr
-            default: NHSService.ods
-            }
+        guard let owner = services[setting] else { return false }
         // A Bundle is EPS's only through one of its Tasks.
         let prefixes: [Bytes] =
             setting == .odsBase

@@ -61,7 +61,9 @@ extension FHIRResponder {
             result = try await FHIRContext.$current.withValue(own) {
                 try await run(
                     handler, of: mounted,
-                    ResourceStore(service: admitted, base: base, wantsMarks: wantsMarks), body,
+                    ResourceStore(
+                        service: admitted, base: base, owner: mounted.service,
+                        wantsMarks: wantsMarks), body,
                     listsPatients: listsPatients)
             }
         } catch {

@@ -101,8 +101,11 @@ package struct ResourceStore: Sendable {
     private let warnings: FacadeWarnings
     /// The URL of `/fhir`.
     let base: String
+    /// The service whose API has received the request.
+    private let owner: RecordOwner?
 
-    init(service: FHIRService, base: String, wantsMarks: Bool = false) {
+    init(service: FHIRService, base: String, owner: RecordOwner? = nil, wantsMarks: Bool = false) {
+        self.owner = owner
         warnings = FacadeWarnings(wantsMarks: wantsMarks)
         var own = service
         own.db = service.db.acting(
@@ -260,6 +263,9 @@ package struct ResourceStore: Sendable {
 
     /// - Returns: the version of the first resource; nil if a condition failed and nothing was written.
     package func commit(_ changes: Changes) async throws(FHIRFailure) -> Revision? {
+        if let owner, !service.settings.acceptsWrites(owner, service.db.mount) {
+            throw FHIRFailure(.unavailable(reason: "the base of \(owner.name) is being changed"))
+        }
         let committed = try await service.db.commit(
             changes.writes, base: base, subscriptions: service.subscriptionRules)
         guard committed.succeeded else { return nil }

@@ -1,4 +1,5 @@
 import AccessControl
+import Cryptography
 import MultiRaft
 import Primitives
 import RecordModel
@@ -13,12 +14,20 @@ extension SettingsFollower {
     package typealias RecordProbe =
         @Sendable (ClusterSettings.Name, _ base: String) async throws -> Bool
 
+    /// Microseconds after which a service writes again, if the member that was changing its base has stopped.
+    static let pauseMax: UInt64 = 60_000_000
+
     package func probeRecords(with probe: @escaping RecordProbe) {
         self.probe.withLock { $0 = probe }
     }
 
     /// Throws if the service would leave records behind in a base that a member uses for it in `cluster`.
-    func admit(base: String, as name: ClusterSettings.Name, in cluster: SettingsState) async throws
+    ///
+    /// - Returns: the bases that it would leave.
+    @discardableResult func admit(
+        base: String, as name: ClusterSettings.Name, in cluster: SettingsState
+    )
+        async throws -> Set<KeyspaceID>
     {
         let report = try await store.keyspaces(linearizable: true, .system).get()
         func exists(_ keyspace: KeyspaceID) -> Bool {
@@ -30,8 +39,10 @@ extension SettingsFollower {
         let used: [KeyspaceID] = cluster.members.compactMap {
             KeyspaceID(name: cluster.value(of: name, with: cluster.flags[$0] ?? ClusterSettings()))
         }
-        for old in Set(used)
-        where old != new && exists(old) && !cluster.stored.notRestored.contains(old) {
+        let left: Set<KeyspaceID> = Set(used).filter {
+            $0 != new && exists($0) && !cluster.stored.notRestored.contains($0)
+        }
+        for old in left {
             guard await store.awaitLevel(.six, .system), let probe = probe.withLock(\.self) else {
                 throw EtcdError.precondition(
                     "changing \(name.rawValue) needs cluster level 6 (spinectl upgrade status), and a member that has finished starting"
@@ -50,7 +61,56 @@ extension SettingsFollower {
                     + "Move them with `spinectl keyspace partition \(old) --into NEW-BASE`, or delete them first"
             )
         }
+        return left
     }
+
+    /// Takes a service to another base. It writes in neither while the old one is checked, so that no record is left behind.
+    ///
+    /// - Parameter write: with the operator's rights.
+    func change(
+        _ name: ClusterSettings.Name, to base: String, mayUndo: Bool = true,
+        _ write: (TxnRequest) async throws -> Bool
+    ) async throws {
+        let (key, token) = (SettingsState.switchKey(of: name), try Crypto.randomBytes(16))
+        let start: UInt64 = store.clockMicroseconds
+        var end = TxnRequest(
+            compares: [Compare(range: .key(key), relation: .equal, target: .value(token))],
+            success: [.deleteRange(DeleteRangeRequest(range: .key(key)))])
+        _ = try await write(TxnRequest(success: [.put(PutRequest(key: key, value: token))]))
+        let before: SettingsState
+        do {
+            try await Self.awaitMembers()
+            before = try await read(linearizable: true).state
+            try await admit(base: base, as: name, in: before)
+            guard store.clockMicroseconds < start + Self.pauseMax / 2 else {
+                throw EtcdError.precondition("\(name.rawValue): the check took too long; try again")
+            }
+        } catch {
+            _ = try await write(end)
+            try await Self.awaitMembers()
+            throw error
+        }
+        end.success.append(.put(PutRequest(key: name.key, value: Bytes(base.utf8))))
+        guard try await write(end) else {
+            throw EtcdError.precondition("\(name.rawValue): another command is changing it too")
+        }
+        try await Self.awaitMembers()
+        // A slow member may have written a record despite the pause.
+        do { try await admit(base: base, as: name, in: before) } catch let cause as EtcdError {
+            guard mayUndo else { throw cause }
+            do {
+                try await change(name, to: before.stored[name], mayUndo: false, write)
+            } catch let second as EtcdError {
+                throw EtcdError.precondition(
+                    "\(cause.message). Undoing the change failed, so see spinectl settings: \(second.message)"
+                )
+            }
+            throw cause
+        }
+    }
+
+    /// Every member that keeps up with group 0 has seen a change by then.
+    static func awaitMembers() async throws { try await Task.sleep(for: interval * 3) }
 
     /// Stores a base that a flag names, once the stored base has been moved into it.
     func followMoves(in cluster: SettingsState) async throws {

@@ -64,6 +64,12 @@ package final class SettingsFollower: Sendable {
     }
     package var notRestored: Set<KeyspaceID> { state.withLock(\.cluster.stored.notRestored) }
 
+    /// Whether the setting's service may write in the base now.
+    package func acceptsWrites(_ name: ClusterSettings.Name, in base: String) -> Bool {
+        let (used, since) = state.withLock { ($0.used[name], $0.cluster.switches[name]) }
+        return used == base && since.map { store.clockMicroseconds < $0 + Self.pauseMax } != true
+    }
+
     private func flags(in cluster: SettingsState) -> ClusterSettings {
         cluster.accepted(given, of: store.member)
     }

@@ -126,7 +126,7 @@ package struct SettingsService: StoreService {
         }
         let before: SettingsState = try await follower.read(linearizable: true).state
         let isBase: Bool = ClusterSettings.Name.bases.contains(name)
-        if isBase { try await follower.admit(base: value, as: name, in: before) }
+        let left = try await isBase ? follower.admit(base: value, as: name, in: before) : []
         var result = before.stored
         result.values[name] = value
         do { try await offload { [result] in try follower.admit(name, result) } } catch {
@@ -137,6 +137,9 @@ package struct SettingsService: StoreService {
                 bucket: value, force: request.force)
         }
         store.auditRequest("change of the setting \(name.rawValue)", context)
+        guard left.isEmpty else {
+            return try await follower.change(name, to: value) { try await store.write($0, context) }
+        }
         // Without a record, encryption is noted again once the members have keys.
         let operation: Operation =
             name == .encryption && value == name.defaultValue
@@ -148,13 +151,7 @@ package struct SettingsService: StoreService {
             operations.append(ClusterSettings.Name.documentFolder.putIfAbsent(folder))
         }
         _ = try await store.write(TxnRequest(success: operations), context)
-        try await awaitMembers()
-        // A record may have arrived before its member saw the change.
-        do { if isBase { try await follower.admit(base: value, as: name, in: before) } } catch {
-            throw EtcdError.precondition(
-                "the setting was changed, but the check that follows failed: \((error as? EtcdError)?.message ?? "\(error)")"
-            )
-        }
+        try await SettingsFollower.awaitMembers()
     }
 
     private func restore(_ request: Spine_V1_RestoreSettingsRequest, _ context: RequestContext)
@@ -181,12 +178,7 @@ package struct SettingsService: StoreService {
         if before.notRestored != settings.notRestored
             || settings.values.contains(where: { before[$0] != $1 })
         {
-            try await awaitMembers()
+            try await SettingsFollower.awaitMembers()
         }
-    }
-
-    /// Every member that keeps up with group 0 has seen a change by then.
-    private func awaitMembers() async throws {
-        try await Task.sleep(for: SettingsFollower.interval * 3)
     }
 }

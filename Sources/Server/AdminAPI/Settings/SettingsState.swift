@@ -15,6 +15,10 @@ struct SettingsState: Sendable {
     var voters: [NodeID] = []
     /// The `modRevision` of each stored base, of each member's flags, and of `ClusterSettings.newKey`.
     var revisions: [Bytes: Revision] = [:]
+    /// When `settings set` began to change each base, in microseconds since 1970.
+    var switches: [Name: UInt64] = [:]
+
+    static func switchKey(of name: Name) -> Bytes { Bytes("base-switch/\(name.rawValue)".utf8) }
 
     static func flagsKey(of member: NodeID) -> Bytes { flagsPrefix + "\(member)".utf8 }
 
@@ -100,6 +104,9 @@ struct SettingsState: Sendable {
         }
         for key in Name.bases.map(\.key) + members.map(flagsKey) + [ClusterSettings.newKey] {
             state.revisions[key] = try system.record(key)?.modRevision
+        }
+        for name in Name.bases {
+            state.switches[name] = try system.record(switchKey(of: name))?.timestamp.microseconds
         }
         return state
     }
