@@ -95,6 +95,13 @@ def expect_same(expected, found):
     assert not difference, difference
 
 
+def by_status(areas):
+    """Moving a prescription to the patient's present pharmacy writes a version of its Task, which releases before 0.5.0 put off."""
+    if tasks := areas.get("partitions", {}).get("Task"):
+        areas["partitions"]["Task"] = {task["id"]: task["status"] for task in tasks}
+    return areas
+
+
 def read_written(release):
     return json.loads(lzma.decompress((RELEASES[release].folder / "expected.json.xz").read_bytes()))
 
@@ -113,7 +120,7 @@ class Site:
                 (self.expected | self.reopened["continued"])[area].update(changed)
         # The note of an empty download may be removed after an hour.
         clock = set_clock(clusters.folder / "clock", written["written at"] + (600 if self.safeguards else 86400))
-        self.is_secured = release in SECURED
+        self.is_secured, self.level = release in SECURED, RELEASES[release].level
         # Release 0.3.0 has prescriptions, and could not verify them.
         options = {"nodes": 1, "sandbox": release == "0.3.0" if sandbox is None else sandbox, "flags": ["--disk-reserve-bytes", "0", *self.plan.get("flags", [])],
                    # The stored path of the revocation lists is relative to the server's working directory.
@@ -237,10 +244,7 @@ def check_old_requests(site, expected):
 
 def check_newest_level(site):
     def read():
-        found = site.services()
-        # Moving a prescription to the patient's present pharmacy writes a version of its Task.
-        if tasks := found.get("partitions", {}).get("Task"):
-            found["partitions"]["Task"] = {task["id"]: task["status"] for task in tasks}
+        found = by_status(site.services())
         return {area: found[area] for area in found if area not in NOT_RESTORED}
 
     with check(f"{site.title}: the newest level lists the old prescriptions' exceptions, and keeps the records"):
@@ -263,7 +267,8 @@ def check_care_continues(site, care):
         for request in care["repeated"]:
             response = send(site.cluster, site.token, "POST", request["path"], request["body"], request["id"])
             assert response.status == request["status"], response
-        for area, found in read_care(site.cluster, care, site.token).items():
+        areas = read_care(site.cluster, care, site.token)
+        for area, found in (by_status(areas) if site.level < 5 else areas).items():
             expect_same(site.expected[area], found)
     with check(f"{site.title}: an old prescription is dispensed, an old summary replaced, and a unique parameter enforced"):
         for method, path, body, status in care["next"]:
@@ -296,6 +301,15 @@ def test_a_secured_data_directory_opens(clusters, release):
     site.cluster.flags += ["--max-cluster-level", "5"]
     open_data_directory(site)
     services = site.services()
+    if site.level < 5:
+        services, expected = by_status(services), by_status(expected)
+        for request, history in services.get("prescriptions of level 4", {}).items():
+            if "/Task/" in request and "/_history" in request and history["status"] == 200:
+                old = {version["meta"]["versionId"] for version in expected["prescriptions of level 4"][request]["resources"]}
+                history["resources"] = [version for version in history["resources"] if version["meta"]["versionId"] in old]
+        if "care" in site.plan:
+            # The server adds `$exceptions/progress`.
+            assert site.contents()["revisions"]["fhir"] >= expected["revisions"].pop("fhir")
     for area, found in services.items():
         with check(f"{site.title}: {area} as in the release"):
             expect_same(expected[area], found)
