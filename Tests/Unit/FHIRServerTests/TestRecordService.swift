@@ -40,6 +40,11 @@ final class TestRecordService: RecordService {
     @TaskLocal static var commonTick: (@Sendable () -> UInt64)?
     private let commonTick = TestRecordService.commonTick
 
+    /// The stores that a task makes put a space after each resource's text, so no code can use it without parsing it.
+    /// They also run each read twice, as a member does when the read leaves its event loop.
+    @TaskLocal static var avoidsFastPaths = false
+    private let avoidsFastPaths: Bool = TestRecordService.avoidsFastPaths
+
     private let beforeWrite: @Sendable (Command.Body) async -> Void
     /// Each runs once: before the next `read`, and when a call next waits for a lock.
     let beforeRead = Mutex<(@Sendable () async -> Void)?>(nil)
@@ -216,6 +221,7 @@ final class TestRecordService: RecordService {
             try read(isRound: linearizable) { plain throws(RecordReadFailure) in
                 var reader = plain
                 reader.meetsPreparedWrites = linearizable && tick != nil
+                if avoidsFastPaths { _ = try? body(reader) }
                 return try body(reader).0
             }
         }
@@ -230,7 +236,9 @@ final class TestRecordService: RecordService {
             state.lastTxn = txn
             let id = ProposalID(
                 node: NodeID(1), incarnation: 1, sequence: state.index.rawValue)
-            let command = Command(id: id, body: body, actor: FHIRCaller.current?.admission?.actor)
+            let command = Command(
+                id: id, body: avoidsFastPaths ? body.withSpacedResources : body,
+                actor: FHIRCaller.current?.admission?.actor)
             let entry = LogEntry(
                 term: Term(1), index: state.index,
                 timestamp: HybridTimestamp(
@@ -303,5 +311,24 @@ final class TestRecordService: RecordService {
 
     func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {
         try read { reader throws(RecordReadFailure) in try reader.range(request) }
+    }
+}
+
+extension Command.Body {
+    fileprivate var withSpacedResources: Command.Body {
+        func spaced(_ operation: Operation) -> Operation {
+            guard case .put(var put) = operation, put.key.first != UInt8(ascii: "$") else {
+                return operation
+            }
+            put.value.append(UInt8(ascii: " "))
+            put.checksum = RecordChecksum.of(
+                key: put.key, value: put.value, contentType: [], terms: put.terms)
+            return .put(put)
+        }
+        guard case .derived(.txn(var txn, let generation, let terms, let guards)) = self else {
+            return self
+        }
+        txn.success = txn.success.map(spaced)
+        return .derived(.txn(txn, generation: generation, terms: terms, guards: guards))
     }
 }

@@ -60,6 +60,53 @@ import Testing
         }
     }
 
+    /// The longer reads exceed the loop's budget halfway, and start again on a read thread.
+    @Test func aBriefReadGivesWhatAnyOtherReadGives() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let node: Node = try #require(cluster.running["n1"]?.node)
+            var random = SeededGenerator(seed: 1)
+            let keys: [Bytes] = (0..<1_000).map { Bytes("\(1_000 + $0)".utf8) }
+            for part in stride(from: 0, to: keys.count, by: 100) {
+                let puts: [RecordModel.Operation] = keys[part..<part + 100].map {
+                    .put(
+                        PutRequest(
+                            key: $0,
+                            value: Bytes(repeating: 7, count: .random(in: 0..<300, using: &random)))
+                    )
+                }
+                _ = try await node.proposer.submit(
+                    .operation(.txn(TxnRequest(success: puts))), to: .default
+                ).get()
+            }
+            let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
+            var places: Set<Bool> = []
+            for shift in 0..<40 {
+                let count: Int = .random(in: 1...(1 << (shift % 10)), using: &random)
+                let range = KeyRange(lower: keys[shift], end: .before(keys[shift + count]))
+                var results: [[Record]] = []
+                for isBrief in [true, false] {
+                    var context = RequestContext(
+                        HTTPRequestOrigin(peer: nil, requestID: nil, loop: loop), keyspace: .default
+                    )
+                    context.isBrief = isBrief
+                    let found: ([Record], Bool) = try await withCheckedThrowingContinuation {
+                        waiting in
+                        NodeStore(node).scan(mode: .linearizable, context) {
+                            reader throws(RecordReadFailure) -> ([Record], Bool) in
+                            (try reader.range(RangeRequest(range: range)).records, loop.inEventLoop)
+                        } completion: {
+                            waiting.resume(with: $0)
+                        }
+                    }
+                    results.append(found.0)
+                    if isBrief { places.insert(found.1) }
+                }
+                #expect(results[0] == results[1] && results[0].count == count)
+            }
+            #expect(places == [true, false])
+        }
+    }
+
     @Test func aFollowerReadsOnTheLoop() async throws {
         try await TestCluster.with(nodes: 3) { cluster in
             for (number, name) in ["n1", "n2", "n3"].enumerated() {

@@ -95,6 +95,32 @@ import Testing
         #expect(bodies(try await exchange(pieces: pieces)) == expected)
     }
 
+    /// A second request follows each, and must be served exactly if the first one's end is certain.
+    @Test(
+        arguments: [
+            ("content-length: 3\r\n\r\nabc\r\n", ["3", "/next"]),
+            (
+                "transfer-encoding: chunked\r\n\r\n3;a=b\r\nabc\r\n0\r\nA: b\r\n\r\n",
+                ["3", "/next"]
+            ),
+            ("transfer-encoding: chunked\r\n\r\n0\r\n\r\n", ["0", "/next"]),
+            ("connection: TE, Close\r\ncontent-length: 3\r\n\r\nabc", ["3"]),
+            ("transfer-encoding: chunked\r\ncontent-length: 3\r\n\r\n0\r\n\r\n", []),
+            ("content-length: 3\r\ncontent-length: 1\r\n\r\nabc", []),
+            ("content-length: -1\r\n\r\n", []), ("content-length: 1, 1\r\n\r\na", []),
+            ("content-length : 3\r\n\r\nabc", []), ("transfer-encoding: gzip\r\n\r\n", []),
+            ("transfer-encoding: chunked\r\n\r\n2\r\nabc\r\n0\r\n\r\n", []),
+            ("transfer-encoding: chunked\r\n\r\nfffffffffffffffff\r\n", []),
+        ] as [(String, [String])])
+    func framingIsTheSameWholeAndByteByByte(rest: String, served: [String]) async throws {
+        let bytes = Array("POST /echo HTTP/1.1\r\n\(rest)GET /next HTTP/1.1\r\n\r\n".utf8)
+        for pieces in [[bytes], bytes.map { [$0] }] {
+            // A body that fails gives the name of its error.
+            let found: [String] = bodies(try await exchange(pieces: pieces))
+            #expect(found.filter { $0.first?.isLetter != true } == served)
+        }
+    }
+
     @Test func aBodyThatIsCutShortIsNotDelivered() async throws {
         let response = try await exchange("POST /echo HTTP/1.1\r\ncontent-length: 5\r\n\r\nabc")
         #expect(bodies(response) == ["endedEarly"])
