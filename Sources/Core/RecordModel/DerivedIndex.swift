@@ -96,9 +96,9 @@ package struct DerivedIndexState: Hashable, Sendable {
     package var cursor: Bytes?
     /// Records that the pass has visited.
     package var visited: UInt64
-    /// nil while every posting is a row of epoch 0. It needs cluster level 5.
+    /// nil while every posting is a row of epoch 0.
     package var packing: Packing? { didSet { coversTerms = coversTerms || packing != nil } }
-    /// Whether record terms that a key or an entry covers may lack their rows. It needs cluster level 5, and is true from
+    /// Whether record terms that a key or an entry covers may lack their rows. It is true from
     /// the first `pack` on.
     package var coversTerms: Bool
     /// nil unless a restore has left the index incomplete. It needs `packing`.
@@ -153,7 +153,7 @@ package struct DerivedIndexState: Hashable, Sendable {
     }
 }
 
-/// Commands for the derived index. They need cluster level 2.
+/// Commands for the derived index.
 package enum DerivedCommand: Hashable, Sendable {
     /// A transaction with the terms of the records that it puts. If a guard fails, neither branch runs.
     case txn(TxnRequest, generation: UInt64, terms: [DerivedTerms], guards: [DerivedGuard])
@@ -163,11 +163,10 @@ package enum DerivedCommand: Hashable, Sendable {
     /// Stores terms that were computed from stored records. Ignored unless `pass` is the current one.
     case step(pass: UInt64, entries: [Entry], advance: Advance?)
     /// Starts this epoch if it is the next, and the current one's predecessor is packed. If it is the current one, moves
-    /// so many rows of its predecessor into the blocks. Epoch 0 only sets `coversTerms`. Otherwise it is ignored. Needs cluster
-    /// level 5.
+    /// so many rows of its predecessor into the blocks. Epoch 0 only sets `coversTerms`. Otherwise it is ignored.
     case pack(epoch: UInt64, rows: Int)
     /// Replaces the entries that differed from their records, and moves the cursor of the verification. Ignored unless
-    /// `pass` is the current one and that cursor is at `advance.from`. Needs cluster level 5.
+    /// `pass` is the current one and that cursor is at `advance.from`.
     case verify(pass: UInt64, repairs: [Entry], advance: Advance)
 
     /// Of one `pack`.

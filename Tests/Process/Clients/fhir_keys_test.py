@@ -107,14 +107,19 @@ def test_writes_to_resource_keys_are_refused(store, node, client, server):
 
 def test_other_writes_keep_fhir_consistent(node, client, server):
     with check("other keys take any terms, and FHIR searches do not return them"):
-        terms = [(b"Patient._id", b"p"), (b"Patient.family", b"okafor")]
+        terms = [(b"Patient._id", b"p"), (b"Patient.family", b"okafor"), (b"Patient.ward", b"7")]
         keys = [b"Patient", b"Patient/", b"Patient/a_b", b"Patient/p/note", b"Patients/p"]
         client.write([put(key, json.dumps(PATIENT).encode(), terms) for key in keys], timeout=SECONDS)
         client.put(b"patient/p", b"junk", SECONDS)
-        matches = client.query([clause((b"Patient.family", "exact", b"okafor"))])
-        assert {record["key"] for record in matches} == {KEY, *keys}, matches
+        matches = client.query([clause((b"Patient.ward", "exact", b"7"))])
+        assert {record["key"] for record in matches} == set(keys), matches
         for query in ("", "_id=p", "family=okafor"):
             assert found(server, query) == ["Patient/p"], query
+    with check("a query or condition by a search parameter is refused, and the error names the FHIR search"):
+        retired = partial(refused, grpc.StatusCode.INVALID_ARGUMENT, "FHIR search Patient?family=VALUE")
+        retired(lambda: client.query([clause((b"Patient.family", "exact", b"okafor"))]))
+        unused = {"term_unused": {"name": b"Patient.family", "value": b"okafor"}}
+        retired(lambda: client.write([put(b"claim", b"", conditions=[unused])], timeout=SECONDS))
     with check("keyspace default takes resource keys"):
         default = records.Client(node.endpoint)
         default.put(KEY, b"junk", SECONDS)

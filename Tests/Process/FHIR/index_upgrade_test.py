@@ -1,92 +1,78 @@
-"""A cluster at level 2 is upgraded one node at a time, and serves every search while its index is replaced.
+"""Members of release 0.5.0 find resources by record terms, which this build writes only until the cluster level rises.
 
-With --released DIR the old members run the binaries of 0.2.0. Without it they run this build with
-`--max-cluster-level 2`.
+With --released DIR the old member runs that release. Without it, it runs this build with `--max-cluster-level 5`.
 """
 
 import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
-from FHIR.reindex_test import BATCH, PATIENTS, SECONDS, load, patient, search
-from Harness.checks import check, sized
-from lib import fhir, processes, reindexing
+from Harness.calls import eventually, failure
+from Harness.checks import check
+from Harness.cluster import log
+from lib import fhir, records
 
-# With --full, more patients are loaded than a search examines without the index, and record terms cannot serve `name`.
-BY_START, BY_WORD = "Patient?name=carreno", "Patient?name=quinones"
+FAMILY = [records.clause((b"Patient.family", "exact", b"okafor"))]
 
 
 def choose_program(cluster, node, released, old):
     """For the node's next start."""
     cluster.programs[node.name] = released.resolve() / "spined" if old and released else cluster.server
-    cluster.extra[node.name] = ["--max-cluster-level", "2"] if old and not released else []
+    cluster.extra[node.name] = ["--max-cluster-level", "5"] if old and not released else []
 
 
-class Clinic:
-    """Writes patients named Carreno Quinones, and searches for them at every node."""
-
-    def __init__(self, cluster):
-        self.nodes, self.ids = cluster.nodes, set()
-
-    def write(self):
-        for node in self.nodes:
-            # The ids lie on both sides of the indexer's position.
-            name = f"{'az'[len(self.ids) % 2]}{len(self.ids)}"
-            server = fhir.Server(node.fhir, SECONDS)
-            response = server.put(f"Patient/{name}", patient(name, "Carreno Quinones", False))
-            server.close()
-            assert response.status == 201, response
-            self.ids.add(name)
-
-    def found(self, query):
-        """Whether each node finds all of them. A node must find all or none."""
-        results = []
-        for node in self.nodes:
-            server = fhir.Server(node.fhir, SECONDS)
-            ids = set(search(server, query))
-            server.close()
-            assert ids in (self.ids, set()), (node.name, query, self.ids - ids)
-            results.append(bool(ids))
-        return results
-
-    def check_level_two(self):
-        self.write()
-        assert (self.found(BY_START), self.found(BY_WORD)) == ([True] * 3, [False] * 3)
+def create(node, number):
+    """Creates the patient unless they exist."""
+    patient = {"resourceType": "Patient", "identifier": [{"system": "urn:test", "value": str(number)}], "name": [{"family": "Okafor"}]}
+    with closing(fhir.Server(node.fhir)) as server:
+        response = server.request("POST", "Patient", patient, {"If-None-Exist": f"identifier=urn:test|{number}"})
+    assert response.status in (200, 201), response
+    return b"Patient/" + json.loads(response.body)["id"].encode()
 
 
-def test_searches_are_served_throughout_an_upgrade(clusters, pytestconfig):
-    cluster, released, count = clusters.new(), pytestconfig.option.released, sized(BATCH, PATIENTS)
+def race(cluster, numbers):
+    """Creates each patient at all members at once."""
+    with ThreadPoolExecutor(3) as pool:
+        found = [set(pool.map(create, cluster.nodes, [number] * 3)) for number in numbers]
+    assert all(len(keys) == 1 for keys in found), found
+    return set.union(*found)
+
+
+def test_record_terms_end_when_the_level_rises(clusters, pytestconfig):
+    cluster, released = clusters.new(sandbox=False, flags=["--corrupt-check-time", "1s"]), pytestconfig.option.released
+    old, new, _ = cluster.nodes
     for node in cluster.nodes:
         choose_program(cluster, node, released, old=True)
-    clinic, ctl = Clinic(cluster.serve()), cluster.ctl()
-    server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
-    reindexing.wait_complete(server, SECONDS)
-    load(server, count)
-    reindexing.wait_complete(server, SECONDS)
-    server.close()
-
-    with check("mixed and held clusters, and a member that is rolled back, search the old index"):
-        clinic.check_level_two()
-        ctl.ok("upgrade", "hold")
-        first = cluster.nodes[0]
-        for node, old in [*((node, False) for node in cluster.nodes), (first, True), (first, False)]:
-            choose_program(cluster, node, released, old)
+    cluster.serve()
+    keys = race(cluster, range(3))
+    for node in cluster.nodes[1:]:
+        choose_program(cluster, node, released, old=False)
+        cluster.restart(node)
+        cluster.wait_serving()
+    with check("members of both releases create no duplicate, and the new one refuses a query by the terms"):
+        keys |= race(cluster, range(3, 23))
+        assert "Patient?family=VALUE" in failure(cluster.client(new, "fhir").query, FAMILY)[1]
+    if released:
+        with check("the old member finds every patient, and its conditions have one outcome everywhere"):
+            client = cluster.client(old, "fhir")
+            assert {record["key"] for record in client.query(FAMILY)} == keys
+            for value in (b"1", b"20", b"free"):
+                unused = {"term_unused": {"name": b"Patient.identifier", "value": value}}
+                result = client.write([records.put(b"claim/" + value, b"", conditions=[unused])])
+                assert (result["conflict"] is None) == (value == b"free"), result
+                assert all(bool(cluster.client(node, "fhir").record(b"claim/" + value)) == (value == b"free") for node in cluster.nodes)
+        with check("a member that rolls back finds them too"):
+            choose_program(cluster, new, released, old=True)
+            cluster.restart(new)
+            cluster.wait_serving()
+            assert {record["key"] for record in cluster.client(new, "fhir").query(FAMILY)} == keys
+    with check("at level 6 a new version has no search terms, and there is still no duplicate"):
+        for node in (old, new):
+            choose_program(cluster, node, released, old=False)
             cluster.restart(node)
             cluster.wait_serving()
-            clinic.check_level_two()
-        assert ctl.json("upgrade", "status")["level"] == 2
-
-    with check("every search is served while the index is replaced, and then finds later words"):
-        processes.wait_until("every member's offer", lambda: all(
-            member.get("supportedLevel", 0) >= 3
-            for member in ctl.json("upgrade", "status")["members"]), SECONDS)
-        ctl.ok("upgrade", "finalize")
-        rounds = []
-
-        def finds_words():
-            clinic.write()
-            assert all(clinic.found(BY_START))
-            rounds.append(clinic.found(BY_WORD))
-            return all(rounds[-1])
-
-        processes.wait_until("the new index", finds_words, SECONDS, pause=0.2)
-        print(f"{len(rounds) - 1} rounds of searches ran during the pass")
-        assert json.loads(server.get("Patient?active=true&_summary=count").body)["total"] == count // 10
+        numbers = iter(range(100, 10_000))
+        client = cluster.client(new, "fhir")
+        eventually("level 6", lambda: [term["name"] for term in client.record(create(new, next(numbers)))["terms"]] == [b"_method"])
+        assert race(cluster, range(43)) > keys
+    assert not any("CORRUPT" in log(node) for node in cluster.nodes)

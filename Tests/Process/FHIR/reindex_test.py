@@ -1,4 +1,4 @@
-"""The search index is built when the cluster level rises, while clients write and the leader is killed."""
+"""The search index is built again while clients write and the leader is killed."""
 
 import json
 import threading
@@ -14,7 +14,6 @@ PATIENTS = 10_200
 BATCH = 600
 SECONDS = 240
 NEW_SEARCH = "Patient?active=true"
-LEVEL_ONE = ["--max-cluster-level", "1"]
 
 
 def patient(name, family, active):
@@ -70,57 +69,26 @@ class Writer(threading.Thread):
 
 
 def wait_for_pass(server):
-    """Until a pass is in progress. The first pass starts by itself."""
+    """Starts a pass if none is in progress."""
     def is_in_progress():
         progress = reindexing.progress(server)
-        if progress.get("status") == "complete":  # this script was descheduled for the whole pass
+        if progress.get("status") == "complete":
             assert server.post("$reindex", None).status == 202
         return progress.get("status") == "in-progress" and progress["visited"] > 0
 
     processes.wait_until("reindexing", is_in_progress, SECONDS)
 
 
-def raise_level(cluster):
-    cluster.stop()
-    cluster.flags = []
-    cluster.serve()
-
-
-def test_a_small_store_is_searched_before_and_after_its_index_is_built(clusters):
-    cluster = clusters.serving(nodes=1, flags=LEVEL_ONE)
-    server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
-    versions = load(server, BATCH)
-    active = {name: version for name, version in versions.items() if int(name[1:]) % 10 == 0}
-    assert reindexing.progress(server)["status"] == "not-started"
-    assert search(server, NEW_SEARCH) == active
-    server.close()
-    raise_level(cluster)
-    reindexing.wait_complete(server, SECONDS)
-    assert search(server, NEW_SEARCH) == active
-    assert search(server, "Patient?active=false") | active == versions
-
-
 @pytest.mark.full
 def test_reindexing_survives_writes_and_the_loss_of_the_leader(clusters):
-    cluster = clusters.serving(flags=LEVEL_ONE)
+    cluster = clusters.serving()
     server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
     versions = load(server)
     active = {name: version for name, version in versions.items() if int(name[1:]) % 10 == 0}
-    with check("at level 1 a new parameter gets 503 with the cause, and an old one works"):
-        response = server.get(NEW_SEARCH)
-        assert response.status == 503 and b"cluster level" in response.body, response.body[:400]
-        assert reindexing.progress(server)["status"] == "not-started"
-        assert search(server, "Patient?family=F77x") == {"p77": versions["p77"]}
-    server.close()
-
-    raise_level(cluster)
-    with check("reindexing starts when the level rises, and a search never returns a part as the whole"):
+    with check("searches are complete during a pass"):
         wait_for_pass(server)
-        response = server.get(f"{NEW_SEARCH}&_summary=count")
-        if response.status == 503:
-            assert b"$reindex" in response.body, response
-        else:
-            assert json.loads(response.body).get("total") == len(active), response
+        assert search(server, NEW_SEARCH) == active
+    server.close()
 
     leader = cluster.leader("fhir")
     survivors = [node for node in cluster.nodes if node is not leader]
@@ -133,7 +101,7 @@ def test_reindexing_survives_writes_and_the_loss_of_the_leader(clusters):
         written = len(writer.versions)
         processes.wait_until("writes under the new leader", lambda: len(writer.versions) > written + 2, SECONDS)
         reindexing.wait_complete(server, SECONDS)
-    with check("the new parameter finds every resource, with its version unchanged"):
+    with check("a search finds every resource, with its version unchanged"):
         writer.stopping.set()
         assert not processes.join_all([writer], SECONDS)
         assert search(server, NEW_SEARCH) == active | writer.versions

@@ -68,7 +68,6 @@ enum TraceTerms {
         }
     }
 
-    /// Entries of release 0.3.0 lack it. It only serves to find changes since cluster level 4, so it needs no reindex.
     static func term(nominating pharmacy: String) -> Bytes {
         start(.pharmacy, Bytes(pharmacy.utf8))
     }

@@ -10,7 +10,7 @@ struct QueryCommand: AsyncParsableCommand {
             Each TERM is NAME=VALUE, NAME^=PREFIX, NAME>=VALUE or NAME<VALUE; a record must \
             satisfy all. Put the most selective term first.
             """,
-        examples: ["spinectl query --keyspace fhir Patient.family=smith"])
+        examples: ["spinectl query status=open ward^=leeds"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -18,7 +18,7 @@ package struct PackingPolicy: Sendable {
 }
 
 extension RecordReader {
-    /// nil if no packing is needed. The command needs cluster level 5.
+    /// nil if no packing is needed.
     package func nextPackingCommand(_ policy: PackingPolicy = PackingPolicy())
         throws(RecordReadFailure) -> DerivedCommand?
     {
