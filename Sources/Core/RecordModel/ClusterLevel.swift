@@ -7,14 +7,6 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
 
     package init(_ rawValue: UInt16) { self.rawValue = rawValue }
 
-    /// The formats of release 0.1.0, which has no notion of levels.
-    package static let one = ClusterLevel(1)
-    /// Adds restores that skip a range of revisions, the derived index, actors and expunges.
-    package static let two = ClusterLevel(2)
-    /// Adds version 3 of the FHIR index's terms, and keyspaces that start above the revisions of deleted ones.
-    package static let three = ClusterLevel(3)
-    /// Adds the record policy, lookups of a patient's identity in another base, and transactions across groups.
-    package static let four = ClusterLevel(4)
     /// The formats of release 0.5.0.
     package static let five = ClusterLevel(5)
     /// Adds the messages, commands and rows that release 0.5.0 cannot read.

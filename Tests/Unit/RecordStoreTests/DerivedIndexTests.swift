@@ -227,7 +227,7 @@ import Testing
             let command = Command(
                 id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1), body: body)
             #expect(try Command(decoding: command.encode()) == command)
-            #expect(Command.semantics(ofEncoded: command.encode()) == ClusterLevel.two.semantics)
+            #expect(Command.semantics(ofEncoded: command.encode()) == SemanticsLevel(2))
             for _ in 0..<200 {
                 var damaged = command.encode()
                 damaged[12 + Int(chance.next() % UInt64(damaged.count - 12))] = UInt8(

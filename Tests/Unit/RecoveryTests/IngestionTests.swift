@@ -149,7 +149,7 @@ import Testing
         for body in [.restore(.stage(restoreID: "r")), adopt] {
             let id = ProposalID(node: NodeID(1), incarnation: 1, sequence: 1)
             let bytes = Command(id: id, body: body, actor: actor).encode()
-            #expect(Command.semantics(ofEncoded: bytes) == ClusterLevel.four.semantics)
+            #expect(Command.semantics(ofEncoded: bytes) == SemanticsLevel(4))
         }
     }
 }

@@ -111,7 +111,7 @@ import Testing
             id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1),
             body: .restore(
                 .index(restoreID: "r", .begin(generation: 1, definition: [1], replacing: 0))))
-        #expect(Command.semantics(ofEncoded: command.encode()) == ClusterLevel.three.semantics)
+        #expect(Command.semantics(ofEncoded: command.encode()) == SemanticsLevel(3))
         #expect(try Command(decoding: command.encode()) == command)
     }
 
