@@ -43,7 +43,7 @@ extension Trust {
         else { return signers }
         throw BackupProblem(
             .unknownSigner,
-            "--signer is the key of the backups, and \(store) has no trusted endorsement of the audit log's key, which releases before 0.4.0 do not write; give the signer from `spinectl audit status`, or omit --signer to read the log without proof of its origin"
+            "--signer is the key of the backups, and \(store) has no trusted endorsement of the audit log's key; give the signer from `spinectl audit status`, or omit --signer to read the log without proof of its origin"
         )
     }
 }

@@ -337,7 +337,7 @@ final class RevertScan {
         guard ResourceKey(record.key) != nil else { return record }
         var record = record
         record.terms.removeAll { $0.name == fhirMethodTerm }
-        // Release 0.1.0 let the key-value APIs put a resource.
+        // A stored resource may have a content type, which the FHIR layer does not write.
         record.contentType = []
         if ReferenceResolver.mayHaveOwnVersion(record.value),
             var tree = (try? JSONParser.parse(record.value))?.object
