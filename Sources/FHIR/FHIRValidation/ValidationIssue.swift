@@ -22,6 +22,8 @@ package struct ValidationIssue: Equatable, Sendable, CustomStringConvertible {
     package var message: String
     /// A warning that `$validate` reports as an error. Stored resources may have it, so writes accept it.
     package var isTolerated = false
+    /// The answers of a QuestionnaireResponse were not checked.
+    package var leavesAnswersUnchecked: Bool = false
 
     /// As `$validate` reports it.
     package var enforced: ValidationIssue {

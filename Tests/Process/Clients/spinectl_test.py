@@ -151,7 +151,7 @@ def test_put_get_txn_and_del(binaries, clusters):
         assert first["succeeded"] and not second["succeeded"], (first, second)
         assert text(first["results"][1]["kvs"][0])[1] == "by txn", first
     with check("txn refuses a script that is not UTF-8, and stores no other text"):
-        done = subprocess.run([binaries / "spinectl", "txn"], input=b"\nput name Zo\xeb\n\n\n", capture_output=True, timeout=30)
+        done = subprocess.run(ctl.command("txn"), input=b"\nput name Zo\xeb\n\n\n", capture_output=True, timeout=30)
         assert done.returncode == 1 and b"line 2 is in another encoding" in done.stderr, done
     with check("del says how many"):
         assert ctl.json("del", "many/", "--prefix")["deleted"] == 5

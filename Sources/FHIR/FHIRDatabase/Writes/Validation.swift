@@ -27,12 +27,10 @@ extension Findings {
 extension ValidationIssue {
     package var isAboutClaimedProfile: Bool { location.contains(".meta.profile") }
 
-    fileprivate static let uncheckedAnswers = "The answers were not checked"
-
     /// The Questionnaire of a response was not found, or could not be read.
     package var isAboutQuestionnaire: Bool {
         code == .notFound && location.hasSuffix(".questionnaire")
-            || message.hasPrefix(Self.uncheckedAnswers)
+            || leavesAnswersUnchecked
     }
 }
 
@@ -120,14 +118,11 @@ package struct Validation: Sendable {
         @Sendable func unchecked(_ number: Int, _ cause: String) -> (Int, Findings) {
             let subject =
                 responses.contains(number)
-                ? ValidationIssue.uncheckedAnswers : "Implied profiles and codes were not checked"
-            return (
-                number,
-                [
-                    ValidationIssue(
-                        .warning, .processing, at: resources[number].type, "\(subject): \(cause)")
-                ]
-            )
+                ? "The answers were not checked" : "Implied profiles and codes were not checked"
+            var issue = ValidationIssue(
+                .warning, .processing, at: resources[number].type, "\(subject): \(cause)")
+            issue.leavesAnswersUnchecked = responses.contains(number)
+            return (number, [issue])
         }
         do {
             // The Questionnaire may just have been written at another member.
