@@ -1,19 +1,24 @@
 """With no settings, a search or a notification gives the right records (docs/fhir.md, docs/reference/settings.md)."""
 
+import http.client
 import json
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from Compatibility.releases import RELEASES
+from Compatibility.stored_data_test import unpack
 from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery, wait_for_status, write
 from Harness.calls import eventually
 from Harness.checks import check
 from Harness.cluster import PARTITIONED, log
 from Harness.faults import Faults
-from lib import auth, fhir, reindexing
+from lib import auth, fhir, processes, reindexing, summaries
 from lib.backups import endpoints
 from NHS import eps_client, events, people
-from NHS.clients import NRL
+from NHS.clients import NRL, new_id
 from NHS.organisations import Directory, row
 from NHS.pointers import OURS, pointer
 from NHS.scr_client import SCR
@@ -76,18 +81,16 @@ def test_a_new_cluster_is_in_london_unless_a_flag_names_another_zone(clusters, f
 
 
 def test_records_that_were_written_under_utc_stay_there(clusters, spinectl, folder):
-    """Below level 4, neither a cluster nor its backup states a zone."""
-    old, point = clusters.serving(nodes=1, sandbox=False, flags=["--max-cluster-level", "3"]), folder / "point"
-    assert server(old).put("Observation/night", NIGHT).status == 201
-    old.ok("backup", "create", point)
-    old.flags = []
-    old.restart(old.nodes[0])
+    """The backups of the first releases state no zone."""
+    point = folder / "point"
+    unpack(RELEASES["0.1.0"].folder / "recovery-point.tar.xz", folder)
     online, offline = clusters.serving(nodes=1, sandbox=False), clusters.new(nodes=1, sandbox=False)
     online.ok("backup", "restore", point)
     spinectl.ok("backup", "restore", point, "--data-dir", offline.nodes[0].data)
-    for cluster in (old, online, offline.serve()):
+    for cluster in (online, offline.serve()):
         assert stored(cluster, "fhir-time-zone") == "UTC"
         reindexing.wait_complete(server(cluster), 60)
+        assert server(cluster).put("Observation/night", NIGHT).status == 201
         assert days_of_the_night(cluster) == ["2024-05-31"]
 
 
@@ -119,6 +122,42 @@ def test_a_service_cannot_leave_its_records_behind(clusters):
         reindexing.wait_complete(server(cluster, base=PARTITIONED), 60)
         assert SCR(node).latest(number).ok().json["total"] == 1
         cluster.refuses("settings", "set", "scr-base", "fhir-new", saying="has records of this service")
+
+
+def test_no_record_is_left_behind_while_the_base_changes(clusters):
+    cluster, numbers = eps_client.ready(clusters.serving(nodes=1, sandbox=False)), [people.number() for _ in range(3)]
+    node, scr = cluster.nodes[0], SCR(cluster.nodes[0])
+    cluster.ok("keyspace", "create", "fhir-new", "--replicas", 1)
+    with check("a request that began before the change"), closing(http.client.HTTPConnection(server(cluster).host, server(cluster).port, 60)) as slow:
+        body = json.dumps(summaries.upload(numbers[0])).encode()
+        slow.request("POST", summaries.UPLOAD, body[:1], {"Content-Type": fhir.MEDIA_TYPE, "Content-Length": str(len(body)), "X-Request-ID": new_id()})
+        cluster.ok("settings", "set", "scr-base", "fhir-new")
+        slow.send(body[1:])
+        with slow.getresponse() as response:
+            assert response.status == 503 and b"is being changed" in response.read()
+    with check("a request that comes during the change"), ThreadPoolExecutor(1) as pool:
+        revision = cluster.json("get", "x", "--keyspace", "system")["revision"]
+        change = pool.submit(cluster.run, "settings", "set", "scr-base", "fhir")
+        processes.wait_until("its start", lambda: cluster.json("get", "x", "--keyspace", "system")["revision"] > revision, 60, 0)
+        statuses = [scr.upload(summaries.upload(number)).status for number in numbers]
+        assert stored(cluster, "scr-base") == ("fhir-new" if change.result().returncode else "fhir")
+        assert [scr.latest(number).ok().json["total"] for number in numbers] == [int(status == 201) for status in statuses]
+        SCR(node).add(people.number())
+
+
+def test_no_base_reads_patients_from_a_base_that_has_moved(clusters):
+    cluster = clusters.serving(nodes=1, sandbox=False, flags=["--nrl-base", "fhir-nrl"])
+    node, patient = cluster.nodes[0], people.patient()
+    number = patient["id"]
+    cluster.ok("keyspace", "create", "fhir-nrl", "--replicas", 1)
+    assert server(eps_client.ready(cluster)).put(f"Patient/{number}", patient).status == 201
+    cluster.ok("keyspace", "partition", "fhir", "--into", PARTITIONED, "--partitions", 2, "--replicas", 1)
+    nrl = NRL(node, "producer", OURS)
+    refused = nrl.create(pointer(number))
+    assert refused.status == 408 and "This base is closed" in refused.text, refused
+    cluster.ok("settings", "set", "pds-base", PARTITIONED)
+    reindexing.wait_complete(server(cluster, base=PARTITIONED), 60)
+    nrl.add(pointer(number))
 
 
 def test_a_later_flag_does_not_take_a_service_from_its_records(clusters):
@@ -181,7 +220,7 @@ def test_a_tokens_subscription_waits_for_its_renewal(clusters, spinectl, folder)
 
 
 def test_the_record_policy_is_on_at_any_level_unless_it_is_turned_off(clusters):
-    cluster = clusters.serving(nodes=1, sandbox=False, flags=["--max-cluster-level", "3"])
+    cluster = clusters.serving(nodes=1, sandbox=False, flags=["--max-cluster-level", "5"])
     root = auth.Users(cluster, clusters.binaries).ctl("root")
     assert root.json("auth", "record-policy", *endpoints(cluster)) == {"enabled": True}
     root.ok("auth", "record-policy", "off", *endpoints(cluster))

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from FHIR.operations_test import Base, ref, resource, result
 from Harness.calls import eventually
+from Harness.checks import check
 from Keyspaces.fhir_bases_test import at, expect, url
 from Keyspaces.fhir_rules_test import UNIQUE
 from lib import auth, reindexing
@@ -163,9 +164,43 @@ def test_a_patient_without_details_is_no_bridge(base):
     expect(200, base.call("POST", "Patient/$merge", pair(again, blank)))
 
 
+def test_strangers_do_not_meet_at_one_survivor(base):
+    def write(patients, headers=None):
+        entries = [{"request": {"method": "PUT", "url": name}, "resource": resource(name, **members)} for name, members in patients.items()]
+        answer = base.call("POST", "", {"resourceType": "Bundle", "type": "transaction", "entry": entries}, headers)
+        assert answer.status == 200 or b"X-Merge-Override" in answer.body, answer
+        return answer.status
+
+    def unused():
+        return f"Patient/n{next(serial)}"
+
+    blank, ada, ben, between = new(base, {}), new(base, ADA), new(base, BEN), new(base, {})
+    to_blank = {"link": link(blank)}
+    assert write({ada: ADA | to_blank, ben: BEN | to_blank}) == 422
+    assert write({ada: to_blank, between: to_blank, ben: {"link": link(between)}}) == 422
+    assert write({ada: ADA | to_blank, unused(): ADA | to_blank}) == 200
+    with check("their links precede the survivor"):
+        later = unused()
+        new(base, BEN | {"link": link(later)})
+        assert write({later: {}, unused(): ADA | {"link": link(later)}}) == 422
+        assert write({later: to_blank}) == 422
+        new(base, ADA | {"link": link(later)})
+        assert write({later: {}}) == 422 and write({later: {}}, OVERRIDE) == 200
+    with check("they are written at once"), ThreadPoolExecutor(2) as pool:
+        for _ in range(5):
+            to_blank = {"link": link(new(base, {}))}
+            assert sorted(pool.map(write, [{unused(): ADA | to_blank}, {unused(): BEN | to_blank}])) == [200, 422]
+
+
 def test_a_sandbox_only_warns(clusters, spinectl):
     base = Site(clusters, spinectl, sandbox=True).base("fhir")
     assert "differ in name" in json.dumps(expect(200, base.call("POST", "Patient/$merge", pair(new(base, BEN), new(base, ADA)))))
+
+
+def test_a_services_records_are_protected_as_soon_as_they_have_moved(clusters, spinectl):
+    site, task = Site(clusters, spinectl, sandbox=False), resource("Task/eps-1", status="requested", intent="order")
+    site.root.ok("keyspace", "partition", "fhir", "--into", "fhir-moved", "--partitions", 2, "--replicas", 1, *endpoints(site.cluster))
+    assert [site.base(name).call("PUT", "Task/eps-1", task).status for name in ("fhir-moved", "fhir-gp")] == [403, 201]
 
 
 def labelled(*codes):
@@ -202,6 +237,49 @@ def test_an_update_keeps_security_labels(base, how):
     assert labels(base, name) == ["R"]
     assert send(base, how, "PUT", name, resource(name, meta=labelled("V")))[0] == 200
     assert labels(base, name) == ["V"]
+
+
+@every_way
+def test_an_update_keeps_the_labels_of_a_bundles_entries(base, how):
+    def entry(name, kind="Basic", **members):
+        content = {"code": {"text": "A letter"}} if kind == "Basic" else {"address": [{"city": "Leeds"}]}
+        return {"fullUrl": f"https://gp.example/{kind}/{name}", "resource": {"resourceType": kind, "id": name, **content, **members}}
+
+    def update(name, *entries, meta=None, **conditions):
+        return send(base, how, "PUT", name, resource(name, type="collection", entry=entries, **({"meta": meta} if meta else {})), **conditions)[0]
+
+    def stored(*entries):
+        return new(base, {"type": "collection", "entry": entries}, "Bundle")
+
+    def is_withheld(name):
+        return base.call("GET", name, scope="user/*.rs").status == 403
+
+    def codes(name):
+        entries = expect(200, base.call("GET", name))["entry"]
+        return ["".join(label["code"] for label in each["resource"].get("meta", {}).get("security", [])) for each in entries]
+
+    name = stored(entry("a"), entry("b", meta=labelled("R")))
+    assert update(name, entry("b", meta=labelled("U")), entry("a")) == 200 and codes(name) == ["R", ""]
+    assert update(name, entry("a"), entry("renamed")) == 200 and codes(name) == ["", "R"]
+    assert send(base, how, "PATCH", name, [{"op": "remove", "path": "/entry/1/resource/meta"}])[0] == 200 and codes(name) == ["", "R"]
+    assert send(base, how, "DELETE", name)[0] == 204
+    assert update(name, entry("renamed")) == 201 and is_withheld(name)
+    with check("a request that names the label or the version removes it"):
+        assert send(base, how, "PATCH", name, [{"op": "remove", "path": "/entry/0/resource/meta/security/0"}, {"op": "remove", "path": "/entry/0/resource/meta"}])[0] == 200
+        first = f"{name}/_history/{version(base, name)[3:-1]}"
+        assert not is_withheld(name) and not is_withheld(first)
+        assert update(name, entry("a", meta=labelled("R"))) == 200 and is_withheld(first)
+        assert update(name, entry("a"), meta={"tag": [TAG]}, ifMatch=version(base, name)) == 200 and not is_withheld(name)
+    with check("the label outlasts a version without its entry"):
+        name = stored(entry("a"), entry("b", meta=labelled("V")))
+        assert update(name, entry("a")) == 200 and labels(base, name) == ["V"]
+    with check("a person stays redacted, at any depth"):
+        def inner(**members):
+            return {"fullUrl": "https://gp.example/Bundle/i", "resource": {"resourceType": "Bundle", "id": "i", "type": "collection", "entry": [entry("p", "Patient", **members)]}}
+
+        name = stored(inner(meta=labelled("R")))
+        assert update(name, inner()) == 200 and b"Leeds" in base.call("GET", name).body
+        assert "Leeds" not in str(expect(200, base.call("GET", name, scope="user/*.rs")))
 
 
 def test_a_binary_keeps_the_label_of_its_context(base):

@@ -298,4 +298,8 @@ def test_a_view_warns_of_doubtful_records(clusters: Any, base: str) -> None:
     store(server, {"resourceType": "Observation", "id": "o", "status": "final", "code": {"text": "x"}, "subject": {"reference": "Patient/b"}})
     assert "warning" not in run(server, marked).headers and rows(run(server, marked)) == [{"marks": ""}]
     assert server.request("POST", f"Patient/$unmerge?{pair}").status == 200
-    assert "doubtful" in run(server, view("Observation")).headers["warning"] and "merge-" in rows(run(server, marked))[0]["marks"]
+    assert "doubtful" in run(server, marked).headers["warning"] and "merge-" in rows(run(server, marked))[0]["marks"]
+    for hiding in (view("Observation"), view("Observation", columns(tags="meta.tag.where(system = 'urn:ward').code.join(' ')"))):
+        refused = run(server, hiding)
+        assert refused.status == 422 and b"Observation/o may be out of date" in refused.body and b"urn:spine:recovery" in refused.body
+    assert rows(run(server, view("Observation", where=[{"path": "meta.tag.where(system = 'urn:spine:recovery').empty()"}]))) == []

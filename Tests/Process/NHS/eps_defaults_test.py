@@ -6,6 +6,7 @@ from datetime import datetime
 import pytest
 from Harness.calls import PATIENCE
 from Harness.checks import check
+from Harness.cluster import BASES, LONG_BASES
 from lib import prescriptions as rx
 from lib import processes, summaries
 from lib.signing import PREPARE, day, unsigned
@@ -55,9 +56,15 @@ def with_word(message):
     return message
 
 
-@pytest.fixture(scope="module")
-def practice(module_clusters, module_folder):
-    practice = Practice(module_clusters.serving(nodes=1, sandbox=False), module_folder / "keys")
+def serving(clusters, base, **options):
+    """PDS is in the same base as EPS."""
+    flags = [word for service in ("pds", "eps", "scr") for word in (f"--{service}-base", base)]
+    return clusters.serving(nodes=1, flags=flags, **options).use_base(base)
+
+
+@pytest.fixture(scope="module", params=BASES)
+def practice(module_clusters, module_folder, request):
+    practice = Practice(serving(module_clusters, request.param, sandbox=False), module_folder / f"keys-{request.param}")
     practice.set("eps-authorities", practice.authority.certificate)
     return practice
 
@@ -148,8 +155,9 @@ def test_another_persons_summary_needs_a_confirmation(practice):
     assert "do not match PDS" in scr.read(p.patient, scr.latest_id(p.patient)).text
 
 
-def test_orders_from_a_sandbox_or_an_earlier_release(clusters, folder):
-    cluster = clusters.serving(nodes=1)
+@pytest.mark.parametrize("base", LONG_BASES)
+def test_orders_from_a_sandbox_or_an_earlier_release(clusters, folder, base):
+    cluster = serving(clusters, base)
     practice, (node,) = Practice(cluster, folder / "keys"), cluster.nodes
     eps, word, held, trial = practice.eps, practice.new(), practice.new(), practice.new()
     drug, mixed = (practice.new(start=people.day(-40), items=count) for count in (1, 2))

@@ -147,18 +147,15 @@ def test_the_other_rules_warn(eps):
     assert warnings(eps, foreign_cancellation(p)) == "foreign-cancellation"
 
 
-def test_refusals_and_due_dates_cover_orders_from_before_the_upgrade(clusters):
-    cluster, code = e.ready(clusters.serving(nodes=1, flags=["--max-cluster-level", "3"])), e.pharmacy()
+def test_refusals_and_due_dates_cover_orders_from_before_the_setting(clusters):
+    cluster, code = e.ready(clusters.serving(nodes=1)), e.pharmacy()
     node, = cluster.nodes
     eps, old, repeat = EPS(node), e.new(nominated=code, start="2020-01-01"), e.new(nominated=code, repeats=1)
     drug, held, mixed = (e.new(start=people.day(-40), items=count) for count in (1, 1, 2))
     for message in (order(old), *(order(each, "CD2") for each in (drug, held, mixed)), held.release(A),
                     repeat.order(), repeat.release(A), repeat.dispense(A)):
         assert eps.send(message).status == 200
-    cluster.changed[node.name]["--max-cluster-level"] = "6"
-    cluster.restart(node)
-    cluster.ok("upgrade", "finalize")
-    e.ready(cluster).ok("settings", "set", "eps-refuse", RULES)
+    cluster.ok("settings", "set", "eps-refuse", RULES)
     processes.wait_until("the setting", lambda: eps.send(order(e.new(start="2020-01-01"))).status == 400, 60)
 
     sound = e.new(nominated=code)

@@ -384,14 +384,6 @@ def test_a_base_named_fhir_dispensing_works_beside_the_api(clusters):
 
 
 @pytest.mark.full
-def test_it_needs_cluster_level_3(clusters):
-    eps, prescription = EPS(clusters.serving(nodes=1, flags=["--max-cluster-level", "2"]).nodes[0]), e.new()
-    eps.send(prescription.order()).error(503, naming="level 3")
-    for response in (eps.view(prescription.id), eps.search(nhsNumber=prescription.patient)):
-        response.error(408, "TIMEOUT", naming="level 3")
-
-
-@pytest.mark.full
 def test_prescriptions_move_into_a_partitioned_base(clusters):
     cluster, code, request_id = e.ready(clusters.serving(nodes=1, flags=["--eps-base", "fhir"])), e.pharmacy(), rx.new_id()
     node, taken, waiting = cluster.nodes[0], [e.new(nominated=code, repeats=1, days=7) for _ in range(8)], [e.new(nominated=code) for _ in range(8)]

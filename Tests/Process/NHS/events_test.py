@@ -253,19 +253,12 @@ def test_bad_requests_name_their_cause_and_store_nothing(node, receiver):
         assert status == 400 and "at most 20" in answer["errors"] and subscriber.ids() == names
 
 
-@pytest.mark.full
-def test_subscribing_is_refused_below_cluster_level_3(clusters, receiver):
-    node = clusters.serving(nodes=1, flags=[*allowing(receiver), "--max-cluster-level", "2"]).nodes[0]
-    status, answer = Subscriber(node).request("POST", body=subscription(receiver.url))
-    assert status == 503 and "level 3" in answer["errors"], answer
-
-
-def test_no_route_stores_criteria_that_the_last_release_cannot_read(clusters, receiver):
-    cluster = clusters.serving(nodes=1, flags=[*allowing(receiver), "--max-cluster-level", "3"])
+def test_no_route_stores_an_unknown_filter(clusters, receiver):
+    cluster = clusters.serving(nodes=1, flags=allowing(receiver))
     harness.wait_indexed(cluster)
     subscriber, fhir = Subscriber(cluster.nodes[0]), FHIR(cluster.nodes[0])
     stored = fhir.get(f"Subscription/{subscriber.subscribe(receiver.url)}")
-    for rest, cause in ((" AND generalpractitioner=A11111", "level 4"), (" ", "Filters")):
+    for rest, cause in ((" AND generalpractitioner=", "Filters"), (" ", "Filters")):
         criteria = {"criteria": f"eventType={GP}{rest}"}
         status, answer = subscriber.request("POST", body=subscription(receiver.url + "/other") | criteria)
         assert status == 400 and cause in str(answer)

@@ -483,22 +483,6 @@ def test_a_revert_says_that_an_intruders_acknowledgement_stays(site):
 
 
 @pytest.mark.full
-def test_a_cluster_below_level_5_refuses_and_then_finds_earlier_exceptions(clusters):
-    cluster = e.ready(clusters.serving(nodes=1, flags=["--max-cluster-level", "4"]))
-    town = Town(cluster)
-    stranded, held = town.order(), town.held()
-    town.nominate(stranded, None)
-    cli(town, "").fails("eps", "exceptions", "--timeout", 2, saying="level 5")
-    for response in (town.eps.send(held.free(town.ours, force=True)), town.eps.acknowledge(held.id, "stranded", town.practice)):
-        assert response.status >= 400 and "level 5" in response.text, response
-    town.eps.send(held.cancel())
-    cluster.changed[town.node.name]["--max-cluster-level"] = "6"
-    cluster.restart(town.node)
-    cluster.ok("upgrade", "finalize")
-    town.expect(town.practice, (stranded, "nomination-removed"), (held, "cancelled-while-held"))
-
-
-@pytest.mark.full
 def test_a_few_exceptions_among_thousands_and_a_closure_of_many_pages(town):
     healthy, affected = [town.new(nominated=town.theirs) for _ in range(3000)], [town.new() for _ in range(300)]
     with ThreadPoolExecutor(8) as pool:

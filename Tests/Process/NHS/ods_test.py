@@ -358,8 +358,3 @@ def test_a_national_file_is_complete_and_concurrent_imports_lose_nothing(directo
     assert directory.load([row(f"B{n:05}", opened=days_ago(1)) for n in range(16_000)], replace=True).ok().json["state"] == "complete"
     harness.together([lambda n=n: directory.load([row(f"C{n:05}")]).ok() for n in range(3)])
     assert directory.get("Organization?roleCode=RO76&_summary=count").json["total"] == 16_003
-
-
-@pytest.mark.full
-def test_it_needs_cluster_level_4(clusters):
-    Directory(clusters.serving(nodes=1, flags=["--max-cluster-level", "3"]).nodes[0]).load(PRACTICES).error(400, naming="level 4")

@@ -241,21 +241,13 @@ def test_a_bad_file_does_not_hide_the_revocations_of_the_others(clusters, folder
 
 
 @pytest.mark.full
-def test_an_upgrade_stores_them_and_a_client_cannot(clusters, folder):
-    service = Service(clusters.serving(nodes=1, flags=["--max-cluster-level", "4"]), folder / "keys")
+def test_a_member_stores_them_and_a_client_cannot(clusters, folder):
+    service = Service(clusters.serving(nodes=1), folder / "keys")
     cluster, authority = service.cluster, service.authority
     service.publish(authority.revocation_list([entry(service.signer, "keyCompromise")], (-1, 9)))
     trust(service, authority)
-    with check("at level 4, a member remembers and stores nothing"):
-        replace(service, authority.revocation_list())
-        assert REVOKED in service.order()[1] and stored(cluster, "system") == stored(cluster, "fhir") == {}
-        cluster.refuses("settings", "set", "eps-reinstated", "01", saying="level 5")
-    with check("at level 5, it stores the lists that it has"):
-        cluster.kill()
-        cluster.flags = []
-        service.publish(authority.revocation_list([entry(service.signer, "keyCompromise")]))
-        service.use(cluster.serve())
-        until("the copy", lambda: stored(cluster, "fhir"))
+    assert REVOKED in service.order()[1]
+    until("the copy", lambda: stored(cluster, "fhir"))
     with check("a record that a client has written revokes nobody"):
         (key, value), = stored(cluster, "fhir").items()
         secured = clusters.serving(SecuredCluster, nodes=1, tls=False)

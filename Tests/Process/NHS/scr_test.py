@@ -288,9 +288,9 @@ def test_the_example_in_the_manual(node):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("flags,cause", [(["--max-cluster-level", "2"], "level 3"), (["--scr-base", "fhir-missing"], "fhir-missing")])
-def test_it_needs_level_3_and_its_base(clusters, flags, cause):
-    scr = SCR(clusters.serving(nodes=1, flags=flags).nodes[0])
+def test_it_needs_its_base(clusters):
+    cause = "fhir-missing"
+    scr = SCR(clusters.serving(nodes=1, flags=["--scr-base", cause]).nodes[0])
     scr.latest(p.number()).error(503, cause)
     scr.upload(summaries.upload(p.number())).error(503, cause)
 
