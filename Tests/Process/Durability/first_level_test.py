@@ -128,16 +128,16 @@ def test_an_existing_cluster_waits_for_every_member(clusters):
         eventually("the top level", lambda: status(cluster) == (LATEST_LEVEL, False))
 
 
-@pytest.mark.parametrize(("nodes", "flags", "level"), [(3, [], LATEST_LEVEL), (1, cap(OLDEST), OLDEST)], ids=["two of three", "capped"])
-def test_a_restored_cluster_serves_at_its_level(single, clusters, spinectl, folder, nodes, flags, level):
+@pytest.mark.parametrize(("nodes", "flags"), [(3, []), (1, cap(OLDEST))], ids=["two of three", "capped"])
+def test_a_restored_cluster_serves_at_the_top_level(single, clusters, spinectl, folder, nodes, flags):
     single.ok("put", "k", "v")
     single.ok("backup", "create", folder / "point")
     cluster = clusters.new(nodes=nodes, flags=flags)
     started = cluster.nodes[:2]
     spinectl.ok("backup", "restore", folder / "point", *(word for node in started for word in ("--data-dir", node.data)))
     cluster.start(started)
-    assert {first_level(cluster, node) for node in started} == {level}
-    assert status(cluster) == (level, False) and "v" in cluster.ok("get", "k").split()
+    assert {first_level(cluster, node) for node in started} == {LATEST_LEVEL}
+    assert status(cluster) == (LATEST_LEVEL, False) and "v" in cluster.ok("get", "k").split()
 
 
 @pytest.mark.parametrize("level", [OLDEST - 1, LATEST_LEVEL + 1])

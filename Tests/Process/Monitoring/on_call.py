@@ -22,12 +22,13 @@ class OnCall:
         self.cluster = self.prometheus = None
 
     @contextmanager
-    def watching(self, cluster):
+    def watching(self, cluster, is_healthy=True):
         """Starts the cluster and a Prometheus for it."""
         self.cluster, self.prometheus = cluster, None
         try:
             cluster.start()
-            cluster.wait_serving()
+            if is_healthy:
+                cluster.wait_serving()
             self.prometheus = Prometheus(cluster.folder / "prometheus", {cluster.folder.name: cluster},
                                          cluster.certificates / "ca.pem" if cluster.secure else None)
             yield cluster

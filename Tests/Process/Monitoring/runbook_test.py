@@ -44,8 +44,8 @@ SCENARIOS = {
         "SpineTokenIssuerUnavailable", "SpineFHIRSubscriptionFailing", "SpineBackupFailing", "SpineAuditCopyFailing",
         "SpineArchiveLagging", "SpineTokenKeysExpiring", "SpineEmergencyAccess", "SpineRecordPolicyOverridden"],
     service_faults.certificates: ["SpineCertificateExpiring"],
-    service_faults.quota_and_upgrade: [
-        "SpineQuotaFilling", "SpineUpgradeUnfinished", "SpineFHIRIndexNotReady", "SpineNoSpace"],
+    service_faults.quota_and_upgrade: ["SpineQuotaFilling", "SpineUpgradeUnfinished", "SpineNoSpace"],
+    service_faults.unbuilt_index: ["SpineFHIRIndexNotReady"],
     service_faults.prescriptions: ["SpinePrescriptionExceptions", "SpinePrescriptionExceptionsStale"],
     service_faults.document_bucket: ["SpineDocumentsDamaged", "SpineDocumentCheckFailing"],
     service_faults.full_disk: ["SpineDiskFilling"],

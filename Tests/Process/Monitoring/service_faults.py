@@ -12,7 +12,10 @@ from contextlib import contextmanager, suppress
 
 import grpc
 import pytest
+from Compatibility.releases import RELEASES
+from Compatibility.stored_data_test import unpack
 from Durability.disks import small_disk
+from Harness.calls import eventually
 from lib import documents, etcd, fhir, processes, s3
 from lib.backups import endpoints, make_identity, wait_archived
 from lib.secured import SecuredCluster
@@ -189,11 +192,26 @@ def quota_and_upgrade(on_call):
         on_call.follow("SpineQuotaFilling", "(?s)BYTES.*KEEPS", meanwhile=fill)
         processes.wait_until("NOSPACE", lambda: fill() or on_call.prometheus.alerts("SpineNoSpace"), PATIENCE, pause=0.3)
         on_call.follow("SpineUpgradeUnfinished", "cluster level 6", repair=lambda: restart(quota))
-        # The alarm keeps the new index from being written.
-        on_call.follow("SpineFHIRIndexNotReady", r'"searchable",\s*"valueBoolean":\s*false')
         on_call.follow("SpineNoSpace", "NOSPACE", repair=lambda: restart([]))
-        for alert in ("SpineNoSpace", "SpineFHIRIndexNotReady", "SpineUpgradeUnfinished"):
+        for alert in ("SpineNoSpace", "SpineUpgradeUnfinished"):
             on_call.prometheus.wait_cleared(alert)
+
+
+def unbuilt_index(on_call):
+    """Release 0.1.0 stored no index. An alarm that was raised while no FHIR was served keeps it from being written."""
+    cluster = on_call.clusters.new(nodes=1)
+    node = cluster.nodes[0]
+    unpack(RELEASES["0.1.0"].folder / "data-directory.tar.xz", node.folder)
+    cluster.changed[node.name]["--listen-fhir-urls"] = ""
+    cluster.start()
+    eventually("a leader", lambda: cluster.run("get", "k").returncode == 0)
+    cluster.client(node).call("Alarm", {"action": 1, "alarm": 1}, PATIENCE)
+    cluster.stop()
+    cluster.changed[node.name].clear()
+    with on_call.watching(cluster, is_healthy=False):
+        on_call.follow("SpineFHIRIndexNotReady", r'"searchable",\s*"valueBoolean":\s*false')
+        cluster.ok("alarm", "disarm")
+        on_call.prometheus.wait_cleared("SpineFHIRIndexNotReady")
 
 
 def has_metadata(node):

@@ -427,7 +427,7 @@ def test_the_restore_of_a_point_is_secured_and_locks_the_users(clusters):
     site.team.ok("backup", "create", point, *site.at, *site.recipient)
     restored = site.offline(point, *site.identity)
     site.assert_secured(restored)
-    assert (restored.nodes[0].data / "restored").read_text().startswith("version 2\n")
+    assert (restored.nodes[0].data / "restored").read_text().startswith("version 4\n")
     with check("a cluster at a lower level enforces the backup's record policy too"):
         older = clusters.serving(nodes=1, flags=["--max-cluster-level", "5"])
         older.ok("backup", "restore", point, *site.identity, *new_root(restored), "--allow-unencrypted")

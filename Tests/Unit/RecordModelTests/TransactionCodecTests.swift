@@ -20,7 +20,7 @@ extension CommandGenerator {
             guards: list(max: 1) { $0.queryGuard() })
         let query = DerivedGuard(
             keyPrefix: text(), clauses: [[TermRange(lower: text(), upper: text())]],
-            since: revision())
+            since: Revision(revision().rawValue & .max))
         switch random.next() % 3 {
         case 0: return .batch(checkedBatch())
         case 1: return .txn(txn)
@@ -51,7 +51,7 @@ extension CommandGenerator {
         }
     }
 
-    @Test(arguments: UInt64(0)..<12) func commandsRoundTripAtLevelFour(seed: UInt64) throws {
+    @Test(arguments: UInt64(0)..<12) func commandsRoundTrip(seed: UInt64) throws {
         var chance = CommandGenerator(seed: seed)
         let session = TransactionCommand.Session(
             token: token, fingerprint: .max, receipts: [nil, receipt, receipt.written(at: .none)])
