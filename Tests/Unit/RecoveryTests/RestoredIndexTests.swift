@@ -128,12 +128,18 @@ import Testing
         base.index = index
         let said = Messages()
         let workspace = Workspace { line in said.lines.withLock { $0.append(line) } }
-        let build = try await GroupBuilder(
+        let builder = GroupBuilder(
             base, settings: nil, level: .latest, meter: RestoreMeter([], workspace: quiet),
-            workspace
-        ).begin(base.keyspaces[0], sample: sample)
+            workspace)
         var rows: [[Bytes]] = []
-        try await build.stream { try $0.forEach { rows.append([Bytes($0), Bytes($1)]) } }
+        let take: GroupBuild.Emit = { try $0.forEach { rows.append([Bytes($0), Bytes($1)]) } }
+        do {
+            try await builder.begin(base.keyspaces[0], sample: sample).stream(to: take)
+        } catch is GroupBuild.RefusedCopy {
+            workspace.note("started again")
+            rows = []
+            try await builder.begin(base.keyspaces[0], usesArchive: false).stream(to: take)
+        }
         return (rows.filter { $0[0][0] != Table.derived.rawValue || $0[0][5] != 1 }, said)
     }
 
@@ -180,6 +186,20 @@ import Testing
                 rows == expected && said.has("cannot be read") && !said.has("FORGED"),
                 "pack \(lost)")
         }
+    }
+
+    @Test func aCopyOfAnUnchangedIndexStartsAgainOnlyForItsBlocks() async throws {
+        var random = SeededGenerator(seed: 8)
+        let packs = try await point(&random)
+        let expected = try await restore(with: nil).rows
+        var restarts: [Bool] = []
+        for lost in packs.indices {
+            let (rows, said) = try await restore(
+                with: try archive(packs, at: base.revision, lost: lost))
+            #expect(rows == expected, "pack \(lost)")
+            restarts.append(said.has("started again"))
+        }
+        #expect(restarts.prefix(3) == [false, false, false] && restarts.last == true)
     }
 
     @Test func changedBytesAndMovedPacksNeverReachTheIndex() async throws {

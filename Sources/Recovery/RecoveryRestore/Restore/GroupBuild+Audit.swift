@@ -81,6 +81,8 @@ extension GroupBuild {
                     if audit.isTooChanged { return }
                 }
                 guard !found.rows.isEmpty else { continue }
+                // No entry follows a block, so any further version lacks one. That must stop the copy first.
+                try await live.forEachSlice(with: nil, bytesTarget: runBytes, join)
                 try await jobs.collect(leaving: 0)
                 try await emit(found.rows)
             }

@@ -121,14 +121,49 @@ package final class GroupBuild: @unchecked Sendable {
             bytesTarget: bytesTarget)
     }
 
-    /// Emits the rows that a replica ingests, in ascending order.
+    /// Rows of the point's index have been emitted, and then refused by their audit.
+    struct RefusedCopy: Error {}
+
+    /// Emits the rows that a replica ingests, in ascending order. An unchanged index is emitted during its audit.
+    ///
+    /// - Throws: `RefusedCopy`, after which the receiver must drop all rows.
     func stream(to emit: @escaping Emit) async throws {
         // The replicas compare their receipts instead, which cover every row.
         digestHash = { _ in 0 }
         try await streamCurrent(to: emit)
-        let state = loader.stateRows(restoreID: "", tally)
-        _ = try await streamRest(
-            adding: state.filter { $0.0.first == Table.derived.rawValue }, to: emit)
+        try add(
+            loader.stateRows(restoreID: "", tally).filter { $0.0.first == Table.derived.rawValue })
+        let sorted = try await cursor(of: lanes.map(\.tables))
+        try await drain(sorted, through: loader.keyBeforeEntries, to: emit)
+        var copied: Bytes?
+        let plan = try await prepareIndex { rows in
+            if !rows.bytes.isEmpty { copied = try rows.keys.last }
+            try await emit(rows)
+        }
+        if plan.copiedDigest == nil {
+            // The copy stops before the first entry that has to change, so the entries so far are those that follow here.
+            if let copied, plan.entryPacks.isEmpty || !copied.starts(with: loader.keyBeforeEntries)
+            {
+                throw RefusedCopy()
+            }
+            _ = try await streamDerived(plan) { rows in
+                guard let last = copied else { return try await emit(rows) }
+                var rest = PackedRows()
+                try rows.forEach { key, value in
+                    guard last.lexicographicallyPrecedes(key) else { return }
+                    rest.append(field: key)
+                    rest.append(field: value)
+                }
+                guard !rest.bytes.isEmpty else { return }
+                copied = nil
+                try await emit(rest)
+            }
+        }
+        try await drain(sorted, to: emit)
+    }
+
+    private func add(_ rows: [(Bytes, Bytes)]) throws {
+        for (key, value) in rows { try lanes[0].tables.add(key: key[...], value: value[...]) }
     }
 
     /// After `check`: emits the sorted rows with the index, in ascending order.
@@ -139,7 +174,7 @@ package final class GroupBuild: @unchecked Sendable {
         adding rows: [(Bytes, Bytes)], to emit: @escaping Emit,
         skipCopied: () async throws -> Void = {}
     ) async throws -> UInt64 {
-        for (key, value) in rows { try lanes[0].tables.add(key: key[...], value: value[...]) }
+        try add(rows)
         let plan = try await prepareIndex()
         let sorted = try await cursor(of: lanes.map(\.tables))
         try await drain(sorted, through: loader.keyBeforeEntries, to: emit)

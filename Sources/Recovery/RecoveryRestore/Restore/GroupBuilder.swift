@@ -36,7 +36,10 @@ package final class GroupBuilder {
     /// The builds of different groups may run in parallel.
     ///
     /// - Parameter sample: replaces the size of the sample.
-    package func begin(_ keyspace: RestoredKeyspace, sample: UInt64? = nil)
+    /// - Parameter usesArchive: false once an audit has refused the point's index.
+    package func begin(
+        _ keyspace: RestoredKeyspace, sample: UInt64? = nil, usesArchive: Bool = true
+    )
         async throws -> GroupBuild
     {
         var loader = try ShardLoader(keyspace)
@@ -44,7 +47,7 @@ package final class GroupBuilder {
         if keyspace.id.isFHIR, keyspace.rowCount > 0 {
             let (index, use) = try await index(of: keyspace)
             (loader.index, loader.omitsRetiredTerms) = (index, level >= .six)
-            if use == .usable { archive = keyspace.index }
+            if use == .usable, usesArchive { archive = keyspace.index }
             loader.index?.derivedAfter = archive?.revision ?? .none
             // A run that lacks the first pack must give the same state as one that has it.
             if use != .unsuitable {

@@ -36,21 +36,28 @@ extension OnlineRestore {
         async throws
     {
         var waiting: [(keyspace: RestoredKeyspace, attempts: Int)] = keyspaces.map { ($0, 0) }
-        try await withThrowingTaskGroup(of: (RestoredKeyspace, isVerified: Bool, Int).self) {
+        var refused: Set<KeyspaceID> = []
+        try await withThrowingTaskGroup(of: (RestoredKeyspace, PartSender.End, Int).self) {
             tasks in
             var running = 0
             while true {
                 while running < atOnce, !waiting.isEmpty {
                     let (keyspace, attempts) = waiting.removeFirst()
-                    let build = try await builder.begin(keyspace)
+                    let build = try await builder.begin(
+                        keyspace, usesArchive: !refused.contains(keyspace.id))
                     tasks.addTask { [client, id] in
                         (keyspace, try await Self.attempt(build, id, client), attempts + 1)
                     }
                     running += 1
                 }
-                guard let (keyspace, isVerified, attempts) = try await tasks.next() else { return }
+                guard let (keyspace, end, attempts) = try await tasks.next() else { return }
                 running -= 1
-                if isVerified { continue }
+                if end == .verified { continue }
+                if end == .indexRefused {
+                    refused.insert(keyspace.id)
+                    waiting.insert((keyspace, attempts - 1), at: 0)
+                    continue
+                }
                 workspace.note("keyspace \(keyspace.id): too few replicas have taken all its rows")
                 guard attempts < Self.attemptsMax else {
                     throw SpineError(
@@ -64,9 +71,8 @@ extension OnlineRestore {
         }
     }
 
-    /// - Returns: whether the group is verified, by this run or by another.
     private static func attempt(_ build: GroupBuild, _ id: String, _ client: SpineClient)
-        async throws -> Bool
+        async throws -> PartSender.End
     {
         let sender = PartSender(client, keyspace: build.keyspace.id, restoreID: id, build.workspace)
         do {
@@ -74,19 +80,20 @@ extension OnlineRestore {
             try await build.stream { try await sender.send($0.bytes) }
             try await sender.finish(build.keyspace)
         } catch let end as PartSender.End {
-            return end == .verified
+            return end
         } catch {
             await sender.settle()
-            throw error
+            guard error is GroupBuild.RefusedCopy else { throw error }
+            return .indexRefused
         }
-        return false
+        return .lost
     }
 }
 
 /// One attempt at a group. A part is in flight while the next is built.
 private final class PartSender {
     /// Thrown to stop the builder.
-    enum End: Error { case verified, lost }
+    enum End: Error { case verified, lost, indexRefused }
 
     private let client: SpineClient
     private let workspace: Workspace
