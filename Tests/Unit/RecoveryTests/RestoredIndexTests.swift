@@ -286,13 +286,15 @@ import Testing
         #expect(plan.copiedDigest == digest && copied == streamed && !copied.isEmpty)
     }
 
-    @Test func aReplicaAcceptsTheRowsAndMissesNone() async throws {
+    @Test(arguments: [ClusterLevel.five, .six]) func aReplicaAcceptsTheRowsAndMissesNone(
+        level: ClusterLevel
+    ) async throws {
         var random = SeededGenerator(seed: 5)
         base.index = try archive(try await point(&random), at: base.revision)
         let keyspace = base.keyspaces[0]
         var rows: [(key: Bytes, value: Bytes)] = []
         try await GroupBuilder(
-            base, settings: nil, level: .latest, meter: RestoreMeter([], workspace: quiet), quiet
+            base, settings: nil, level: level, meter: RestoreMeter([], workspace: quiet), quiet
         ).begin(keyspace).stream { try $0.forEach { rows.append((Bytes($0), Bytes($1))) } }
         let shard = try Shard(keyspace: .fhir)
         try shard.run(.restore(.begin(restoreID: "r", keyspace.point, keepsOtherRestore: false)))
@@ -311,7 +313,7 @@ import Testing
         #expect(Set(derived.map { rows[$0].key[5] }) == [1, 2, 3, 7])
         let terms = rows.indices.filter { rows[$0].key[0] == Table.index.rawValue }
         let live: Int = base.versions.values.count { $0.last?.content != nil }
-        #expect(terms.count == live)
+        #expect(terms.count == (level == .five ? 2 * live : 0))
         for number in derived.prefix(4) + derived.suffix(2) {
             #expect(throws: RecordStoreError.self) { try stage(without: number) }
         }
