@@ -14,7 +14,7 @@ import Testing
     ]
 
     /// Released clients and members compare these messages.
-    private static let frozen = ["spine: the answer takes more than", "ask another member\""]
+    private static let frozen = ["the answer takes more than", "ask another member\""]
 
     @Test func messagesUseTheUsualTerms() throws {
         let phrases = Self.replacements.keys.joined(separator: "|")
