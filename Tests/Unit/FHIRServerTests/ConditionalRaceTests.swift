@@ -67,7 +67,7 @@ import Testing
             _ = try await fhir.delete("Patient/p")
             fhir.service.interfere { _ = try? $0.apply(rival) }
             #expect(try await fhir.delete("Patient?\(Self.criteria)").status == 412)
-            #expect(try await fhir.get("Patient").found == ["Patient/p", "Patient/q"])
+            #expect(try await fhir.get("Patient").found == ["Patient/q", "Patient/p"])
         }
     }
 
@@ -91,7 +91,7 @@ import Testing
                     ],
                 ])
             #expect(reply.status == 200)
-            #expect(try await fhir.get("Patient").found == ["Patient/new-2", "Patient/p"])
+            #expect(try await fhir.get("Patient").found == ["Patient/p", "Patient/new-2"])
         }
     }
 }

@@ -27,14 +27,14 @@ import Testing
             let before = try await fhir.get("Observation/o1").etag
             #expect(
                 try await fhir.get("Observation?patient=a").issue.diagnostics?.contains(
-                    "cluster level") == true)
-            try await fhir.index(steps: 3, recordsMax: 2)
+                    "0 records so far") == true)
+            try await fhir.index(steps: 2, recordsMax: 2)
             let early = try await fhir.get("Observation?patient=a")
             #expect(
                 early.status == 503 && early.issue.diagnostics?.contains("2 records so far") == true
             )
-            // The records' own terms still serve the searches that they can.
-            #expect(try await fhir.ids("Observation?_count=2") == "o0 o1 o2 o3 o4")
+            #expect(try await fhir.ids("Observation?_count=2") == "503")
+            #expect(try await fhir.ids("Observation?_id=o3") == "o3")
             #expect(
                 try await fhir.get("$reindex").body["parameter"]?.array?.first?["valueCode"]
                     == "in-progress")
@@ -185,7 +185,7 @@ import Testing
             #expect(try await fhir.ids("Observation?shoe-size=y") == "400")
             #expect(
                 try await fhir.ids("Observation?shoe-size=y", ["Prefer": "handling=lenient"])
-                    == "o0 o1 o2 outcome")
+                    == "503")
             try fhir.service.apply(
                 TxnRequest(success: [
                     .put(

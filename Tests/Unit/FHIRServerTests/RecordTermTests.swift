@@ -141,9 +141,14 @@ extension FHIRClient {
                     terms: [definition.terms(of: tree.object, key: put.key)], guards: [])
                 fhir.service.interfere { _ = try? $0.apply(.derived(command), nil) }
                 let before: Int = fhir.service.executed
-                let reply = try await fhir.post(
-                    "Patient", patient(identifier: ("s", "1")), ["If-None-Exist": criteria])
-                #expect(reply.status == status && fhir.service.executed == before + 2, "\(id)")
+                let reply = try await fhir.put(
+                    "Patient?" + criteria.replacing("|", with: "%7C"),
+                    patient("p", identifier: ("s", "1")))
+                // The other write, and one attempt or two.
+                let commands: Int = fhir.service.executed - before
+                #expect(
+                    reply.status == status && commands == (id == "p" ? 3 : 2),
+                    "\(id) \(reply.issue)")
             }
         }
     }
