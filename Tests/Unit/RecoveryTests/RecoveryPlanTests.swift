@@ -233,11 +233,9 @@ import Testing
         let (file, hash) = (Bytes(try JSONEncoder().encode(original)), try original.hash())
         let saved = "\u{FEFF}\(String(decoding: file, as: UTF8.self))\r\n"
         let wide: Bytes = saved.utf16.flatMap { [UInt8(truncatingIfNeeded: $0), UInt8($0 >> 8)] }
-        #expect(try RecoveryPlan(parsing: Bytes(saved.utf8), named: "plan").hash() == hash)
-        let problem = #expect(throws: BackupProblem.self) {
-            try RecoveryPlan(parsing: wide, named: "plan")
+        for copy in [Bytes(saved.utf8), wide] {
+            #expect(try RecoveryPlan(parsing: copy, named: "plan").hash() == hash)
         }
-        #expect(problem?.description.contains("UTF-16") == true)
         var generator = SeededGenerator(seed: 57)
         for _ in 0..<300 {
             var damaged = file

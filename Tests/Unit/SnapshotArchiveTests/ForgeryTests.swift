@@ -288,7 +288,7 @@ import Testing
             ("\"revision\": 100", "\"revision\": 99999999999999999999", "of 64 bits"),
             ("\"revision\": 100", "\"revision\": -1", "not an unsigned integer"),
             ("\"revision\": 100", "\"revision\": 0100", "expected a number"),
-            ("\"revision\": 100", "\"revision\": \"100\"", "not an integer"),
+            ("\"revision\": 100", "\"revision\": \"100\"", "not an unsigned integer"),
             ("\"compactRevision\": 0", "\"compactRevision\": 101", "not within"),
             (sha, "../../../../etc/passwd", "sha256 is not"),
             (sha, sha.uppercased(), "sha256 is not"),
