@@ -240,17 +240,17 @@ import Testing
 
     @Test func historiesOfTypesAndTheSystem() async throws {
         try await withIndexedFHIR({ $0.limits.historyChangesMax = 7 }) { fhir in
-            // The index takes the first three seconds, and each write one more.
+            // The index takes the first two seconds, and each write one more.
             try await fhir.store(
                 "Patient/a\nPatient/b\nGroup/g 'type':'person','actual':true\nPatient/a 'active':true"
             )
             _ = try await fhir.delete("Patient/b")
             #expect(try await fhir.ids("_history?_count=2") == "outcome a g b a")
             #expect(try await fhir.ids("Patient/_history") == "outcome a b a")
-            #expect(try await fhir.ids("_history?_since=2024-03-01T00:00:06Z") == "outcome a g")
-            #expect(try await fhir.ids("_history?_at=2024-03-01T00:00:06Z") == "g b a")
-            #expect(try await fhir.ids("Patient/_history?_at=2024-03-01T00:00:09Z") == "outcome a")
-            #expect(try await fhir.ids("Patient/a/_history?_at=2024-03-01T00:00:05Z") == "a")
+            #expect(try await fhir.ids("_history?_since=2024-03-01T00:00:05Z") == "outcome a g")
+            #expect(try await fhir.ids("_history?_at=2024-03-01T00:00:05Z") == "g b a")
+            #expect(try await fhir.ids("Patient/_history?_at=2024-03-01T00:00:08Z") == "outcome a")
+            #expect(try await fhir.ids("Patient/a/_history?_at=2024-03-01T00:00:04Z") == "a")
             #expect(try await fhir.ids("Patient/a/_history?_since=2099-01-01T00:00:00Z") == "")
             #expect(try await fhir.ids("_history?_since=soon") == "400")
         }

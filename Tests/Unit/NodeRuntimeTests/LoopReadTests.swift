@@ -81,7 +81,7 @@ import Testing
             let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
             var places: Set<Bool> = []
             for shift in 0..<40 {
-                let count: Int = .random(in: 1...(1 << (shift % 10)), using: &random)
+                let count: Int = 1 << (shift % 10) + .random(in: 0..<50, using: &random)
                 let range = KeyRange(lower: keys[shift], end: .before(keys[shift + count]))
                 var results: [[Record]] = []
                 for isBrief in [true, false] {
