@@ -297,6 +297,8 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
     assert "undoes an import of epraccur" in (folder / "incident/plan.json").read_text()
     plain_cluster.ok("backup", "revert", *archive, *period, "--no-holds")
     assert (directory.name("Y99999"), directory.name("A11111")) == (PRACTICES[0][1], "SITE A11111")
+    # The cluster outlives the folder that it archives into.
+    plain_cluster.ok("backup", "disable")
 
 
 @pytest.mark.full
