@@ -74,7 +74,7 @@ etcd.MESSAGES.update({
     "PipelineResponse": {1: ("results", "*PipelineResult")},
     "PipelineResult": {1: ("number", "uint"), 2: ("get", "GetResponse"), 3: ("write", "WriteResponse"),
                        4: ("error", "OperationError")},
-    "OperationError": {1: ("code", "int"), 2: ("message", "bytes"), 3: ("detail", "bytes")},
+    "OperationError": {1: ("code", "int"), 2: ("message", "bytes"), 3: ("detail", "bytes"), 4: ("cause", "bytes")},
     "RetentionPolicy": {1: ("all", "Everything"), 2: ("uncompacted", "Uncompacted"),
                         3: ("age_seconds", "set int"), 4: ("revisions", "set int")},
     "Everything": {},

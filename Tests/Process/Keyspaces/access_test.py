@@ -107,6 +107,7 @@ def test_forwarded_requests_are_authorized_and_audited(site, logins, user):
         results = pipeline.results(3)
         assert results[1]["get"]["record"]["value"] == b"amoxicillin" and results[2]["error"]["code"] == results[3]["error"]["code"] == 7
         assert b"read permission" in results[2]["error"]["detail"] and b"write permission" in results[3]["error"]["detail"], results
+        assert results[2]["error"]["cause"] == results[3]["error"]["cause"] == b"permission-denied", results
         pipeline.end()
     with check(f"{user}: the audit log has a forwarded request once, with its keyspace, user and address"):
         def search():
