@@ -158,7 +158,10 @@ extension Examination {
         for (member, metrics) in scrapedMembers() {
             guard
                 let level = member.supportedLevel ?? metrics.value("spine_cluster_level_supported")
-            else { continue }
+            else {
+                cannotCheck("\(member.name) does not report the level that it supports")
+                continue
+            }
             names[level, default: []].append(member.name)
         }
         let mixed = names.sorted { $0.key < $1.key }.map {

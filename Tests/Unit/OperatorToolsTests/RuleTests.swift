@@ -17,7 +17,7 @@ import Testing
             "\(Self.sync)_count": 1_000, "\(Self.sync)_bucket{le=\"0.128\"}": 1_000,
             "spine_disk_free_bytes": 50e9, "spine_disk_total_bytes": 100e9,
             Self.expiry: Self.now + 22 * 86_400, "spine_auth_enabled": 1,
-            "spine_cluster_level_supported": 2,
+            "spine_cluster_level_supported": 6,
         ]
         for id in 1...5 { values["spine_clock_offset_seconds{server_id=\"\(id)\"}"] = 0.001 }
         for (name, value) in changes { values[name] = value }
@@ -140,7 +140,7 @@ import Testing
         ([#"spine_member_sick{cause="slow"}"#: 1], "critical members n2 stalls"),
         ([#"spine_member_sick{cause="full"}"#: 1, applied: 99], "critical members n2 space"),
         (["spine_member_drained": 1], "warning members n2 membership"),
-        (["spine_cluster_level_supported": nil], "warning versions - upgrades"),
+        (["spine_cluster_level_supported": 5], "warning versions - upgrades"),
         (
             [#"etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"}"#: 1],
             "critical alarms n3 space"
@@ -209,6 +209,7 @@ import Testing
     @Test(arguments: [
         ("spine_disk_free_bytes", Check.diskSpace), (expiry, .certificates), (applied, .lag),
         ("\(sync)_count", .diskLatency), ("spine_groups_quarantined", .replicas),
+        ("spine_cluster_level_supported", .versions),
     ])
     func aMissingMetricIsNotAPass(metric: String, check: Check) throws {
         var facts = try cluster()
