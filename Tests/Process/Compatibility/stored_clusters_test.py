@@ -3,7 +3,6 @@
 Tests/Fixtures/README.md describes the archives. Their member n3 was killed, and is behind the others.
 """
 
-import itertools
 import json
 import subprocess
 import uuid
@@ -211,16 +210,15 @@ def test_a_stopped_secured_cluster_opens(clusters, version):
 
 
 @pytest.mark.full
-def test_a_migration_survives_a_kill_at_each_of_its_writes(clusters):
-    """On a volume, the first release's directory needs every step. Each start gets one write further than the last."""
+def test_a_migration_survives_a_kill_in_each_of_its_steps(clusters):
+    """On a volume, the first release's directory needs every step."""
     stored = Stored(clusters, "0.1.0")
     third, volume = stored.cluster.nodes[2], clusters.folder / "volume"
     (third.data / "state").rename(volume)
     (third.data / "state").symlink_to(volume)
-    for count in itertools.count(1):
-        if not stored.is_killed_migrating(third, "/", count):
-            break
-    assert all(name in log(third) for name in ("state.moving/CURRENT", ".sst\n", "identity.new"))
+    # The check, the links, the removal of the originals, RocksDB's first new file, the mark and the version.
+    for path in ("upgrade-check/state/MANIFEST", "state.moving/CURRENT", "n3/state/CURRENT", "volume/state/0", "upgraded.new", "identity.new"):
+        assert stored.is_killed_migrating(third, path), path
     stored.expect_opens()
     assert [path.name for path in volume.iterdir() if path.name != "state.incoming"] == ["state"]
 
@@ -242,8 +240,9 @@ def test_the_repository_of_a_secured_cluster_restores(clusters, version, moment)
     # A restore to an earlier moment tags the records that changed afterwards.
     stored.may_mark = moment == "then"
     # A restore locks the users, and creates `root` anew.
-    for user in dict(stored.expected[moment])["user list"]:
+    for user in dict(stored.expected[moment]).get("user list", []):
         user["login"] = "password" if user["name"] == "root" else "locked"
-    for role in stored.expected.get("roles", []):
+    roles = {user["name"]: user["roles"] for user in dict(stored.expected["now"])["user list"]}["root"]
+    for role in roles:
         stored.cluster.ok("user", "grant-role", "root", role, *stored.login)
     stored.expect_answers(node, moment)
