@@ -175,18 +175,19 @@ import WireProtocol
         }
     }
 
-    @Test func aDoubtIsSettledOnlyAsTheGroupsAllow() async throws {
-        /// Only a minority of shard 1 responds.
-        struct Survivors: GroupTransport {
-            let groups: KeyspaceGroups
-            var isSearchable = true
+    /// Only a minority of shard 1 responds.
+    private struct Survivors: GroupTransport {
+        let groups: KeyspaceGroups
+        var isSearchable = true
 
-            func send(_ call: GroupCall) async -> TransactionResponse {
-                if case .read(.commits) = call.request, !isSearchable { return .unserved }
-                return call.group == 1 && !call.request.isLocal
-                    ? .unserved : await groups.send(call)
-            }
+        func send(_ call: GroupCall) async -> TransactionResponse {
+            if case .read(.commits) = call.request, !isSearchable { return .unserved }
+            return call.group == 1 && !call.request.isLocal
+                ? .unserved : await groups.send(call)
         }
+    }
+
+    @Test func aDoubtIsSettledOnlyAsTheGroupsAllow() async throws {
         try await TestCluster.with(nodes: 1) { cluster in
             let member = try await Member(cluster)
             let (open, decided) = (try await member.prepare(2, 10), try await member.prepare(3, 20))
