@@ -69,6 +69,9 @@ package struct DatabaseSettings: Sendable {
         return settings
     }
 
+    /// The base whose records were moved into this one.
+    var movedFrom: String? { partitioned?.movedFrom.withLock { $0 } }
+
     private func url(of name: String) -> String? {
         (builtInURL ?? baseURL).map {
             name == FHIRBase.builtInName ? $0 : "\(FHIRBase.root(of: $0))/\(name)"
@@ -77,7 +80,7 @@ package struct DatabaseSettings: Sendable {
 
     /// nil unless the records have been moved here from a base with another name.
     package var formerBase: FormerBase? {
-        guard let name = partitioned?.movedFrom.withLock({ $0 }), name != mount else { return nil }
+        guard let name = movedFrom, name != mount else { return nil }
         return FormerBase(name: name, configuredURL: url(of: name))
     }
 

@@ -39,14 +39,19 @@ import Testing
     }
 
     @Test func noTargetBelowSpinedNamesAService() throws {
-        let files = try ["Sources/FHIR", "Sources/Server"].flatMap {
+        let folders = [
+            "Sources/FHIR", "Sources/Server", "Sources/Tools/WebConsole",
+            "Sources/Tools/CConsoleAssets",
+        ]
+        let files = try folders.flatMap {
             try Repository().files(below: $0, extensions: ["swift", "c", "h", "js", "html"])
         }
         #expect(files.count > 100)
         var unused = Set(Self.exceptions.map(\.reason))
-        // The tables are generated from HL7's definitions.
+        // The tables are generated from HL7's definitions, and `AccessModel` parses the services' scopes.
         for file in files
-        where !file.path.hasPrefix("Sources/Programs/spined/") && !file.path.contains("/Tables/") {
+        where !file.path.hasPrefix("Sources/Server/AccessModel/") && !file.path.contains("/Tables/")
+        {
             var text = file.text
             if let exception = Self.exceptions.first(where: { $0.path == file.path }) {
                 let rest: String = exception.text.map { text.replacing($0, with: "") } ?? ""

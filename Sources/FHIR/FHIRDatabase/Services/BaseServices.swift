@@ -13,7 +13,7 @@ package final class BaseServices: Sendable {
         var owners: [RecordOwner] = []
         var registry: (owner: RecordOwner, base: String)?
         // Moved records keep their protection until the setting names this base.
-        let former: String? = settings.partitioned?.movedFrom.withLock { $0 }
+        let former: String? = settings.movedFrom
         let isNamed: Bool = settings.serviceBases.values.contains(settings.mount)
         for (owner, base) in settings.serviceBases {
             if base == settings.mount || base == former { owners.append(owner) }

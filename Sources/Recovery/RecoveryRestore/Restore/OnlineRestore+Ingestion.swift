@@ -46,7 +46,8 @@ extension OnlineRestore {
                     let build = try await builder.begin(
                         keyspace, usesArchive: !refused.contains(keyspace.id))
                     tasks.addTask { [client, id] in
-                        (keyspace, try await Self.attempt(build, id, client), attempts + 1)
+                        let end: PartSender.End = try await Self.attempt(build, id, client)
+                        return (keyspace, end, attempts + 1)
                     }
                     running += 1
                 }
