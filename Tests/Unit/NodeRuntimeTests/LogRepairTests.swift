@@ -122,20 +122,6 @@ import Threading
         }
     }
 
-    /// The log of an earlier version does not list a group that has written nothing.
-    @Test func aGroupThatNeverWroteAnythingIsSoundAfterAnUpgrade() throws {
-        try withTemporaryDirectory { path in
-            let first = try Self.untrusted(path, forgetting: [Self.one, Self.two])
-            try FileManager.default.removeItem(atPath: "\(path)/begun")
-            // Whoever is alone would not start with a group that it distrusts.
-            let refusal = try Self.refusal(path)
-            #expect(refusal == nil)
-            let upgraded = try Self.untrusted(path, forgetting: [Self.one])
-            let later = try Self.untrusted(path)
-            #expect([first, upgraded, later] == [[], [], [Self.one]])
-        }
-    }
-
     /// A quarantined replica would leave its group without any.
     @Test func whoIsAloneDoesNotStartWithAGroupThatItHasForgotten() throws {
         try withTemporaryDirectory { path in

@@ -3,6 +3,7 @@ import NIOHPACK
 import NIOHTTP2
 import NIOPosix
 import RPC
+import Primitives
 import Testing
 
 /// What a client says of a call that failed: above all whether it may have been processed.
@@ -162,7 +163,10 @@ import Testing
             let error = await failure { () async throws(RPCClientError) in
                 try await client.unary("/t.T/M", buffer("x"))
             }
-            #expect(error?.status == RPCStatus(.unavailable, "the server does not answer"))
+            #expect(
+                error?.status
+                    == RPCStatus(.unavailable, "the server does not answer", cause: .connectionLost)
+            )
             #expect(error?.wasSent == true)
         }
     }
