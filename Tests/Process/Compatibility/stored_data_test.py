@@ -321,7 +321,12 @@ def test_a_secured_data_directory_opens(clusters, release):
     if site.safeguards:
         for area, found in continue_safeguards(site.cluster, site.safeguards).items():
             with check(f"{site.title}: {area} as in the release"):
-                expect_same(site.reopened["continued"][area], found)
+                recorded = site.reopened["continued"][area]
+                if site.level < 5 and area == "later requests":
+                    # The server now moves a merged patient's prescription by itself, so its place in the queue can differ.
+                    for answers in (recorded, found):
+                        answers["a download by the new pharmacy"]["released"].sort()
+                expect_same(recorded, found)
     check_newest_level(site)
 
 

@@ -55,8 +55,10 @@ def test_an_idle_member_purges_its_log_and_tables_across_a_restart(clusters):
     assert holders(node, erased) >= {".log", ".sst"}
     expunge(node, "erased")
     cluster.restart(node)
-    [manifest] = node.data.rglob("MANIFEST-*")
-    is_new = manifest.stat().st_size > 4 << 20
+    # The purge may be replacing it already, so there can be two, and the older can go at any moment.
+    manifest, is_new = min(node.data.rglob("MANIFEST-*")), False
+    with contextlib.suppress(FileNotFoundError):
+        is_new = manifest.stat().st_size > 4 << 20
     wait_purged(node, erased)
     with check("other records stay, and the member starts again"):
         assert ".sst" in holders(node, kept)

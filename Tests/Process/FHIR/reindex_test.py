@@ -9,6 +9,8 @@ from Harness.checks import check
 from Harness.cluster import PARTITIONED
 from lib import fhir, processes, reindexing
 
+pytestmark = pytest.mark.full
+
 # A search evaluates up to 10,000 unindexed resources directly.
 PATIENTS = 10_200
 BATCH = 600
@@ -79,7 +81,6 @@ def wait_for_pass(server):
     processes.wait_until("reindexing", is_in_progress, SECONDS)
 
 
-@pytest.mark.full
 def test_reindexing_survives_writes_and_the_loss_of_the_leader(clusters):
     cluster = clusters.serving()
     server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
@@ -112,7 +113,6 @@ def test_reindexing_survives_writes_and_the_loss_of_the_leader(clusters):
         assert search(fhir.Server(leader.fhir, SECONDS), NEW_SEARCH) == active | writer.versions
 
 
-@pytest.mark.full
 def test_partitions_index_a_new_parameter_through_writes_and_the_loss_of_a_member(clusters):
     cluster = clusters.serving().use_base(PARTITIONED)
     server, writer = fhir.Server(cluster.nodes[0].fhir, SECONDS), Writer(cluster.nodes[1])
