@@ -140,7 +140,8 @@ def test_no_record_is_left_behind_while_the_base_changes(clusters):
         change = pool.submit(cluster.run, "settings", "set", "scr-base", "fhir")
         processes.wait_until("its start", lambda: cluster.json("get", "x", "--keyspace", "system")["revision"] > revision, 60, 0)
         statuses = [scr.upload(summaries.upload(number)).status for number in numbers]
-        assert stored(cluster, "scr-base") == ("fhir-new" if change.result().returncode else "fhir")
+        expected = "fhir-new" if change.result().returncode else "fhir"
+        assert stored(cluster, "scr-base") == expected
         assert [scr.latest(number).ok().json["total"] for number in numbers] == [int(status == 201) for status in statuses]
         SCR(node).add(people.number())
 
