@@ -12,12 +12,16 @@ struct ControllerViolation: Error, CustomStringConvertible {
 /// Seeded runs of the controllers' decisions (docs/internals/simulator.md, "Controllers").
 @Suite struct ControllerTests {
     /// - Parameter expected: events that some run must reach, so that no check passes for lack of cases.
+    /// - Parameter further: seeds that run only until those events have been reached.
     private func run(
-        seeds: some Sequence<UInt64>, reaching expected: Set<String>,
+        seeds: some Sequence<UInt64>, further: Range<UInt64> = 0..<0,
+        reaching expected: Set<String>,
         _ body: (UInt64) throws -> Set<String>
     ) {
         var reached: Set<String> = []
-        for seed in seeds {
+        let required = Array(seeds)
+        for (number, seed) in (required + further).enumerated() {
+            if number >= required.count, expected.isSubset(of: reached) { break }
             do { reached.formUnion(try body(seed)) } catch {
                 Issue.record("seed \(seed): \(error)")
                 return
@@ -28,9 +32,9 @@ struct ControllerViolation: Error, CustomStringConvertible {
 
     @Test func anInterruptedRestoreServesNoPartialDataAndCanBeFinishedOrAborted() throws {
         let backups = try ["a", "b"].map(RestoreModel.Backup.init)
-        // In seed 2280, a delayed abort empties a keyspace whose activation is still to come.
+        // In a rare seed, a delayed abort empties a keyspace whose activation is still to come.
         run(
-            seeds: Array(0..<60) + [2280],
+            seeds: 0..<60, further: 60..<30_000,
             reaching: [
                 "resumed", "rolled back", "aborted", "abort refused", "late call", "replaced",
                 "undone before activation",
