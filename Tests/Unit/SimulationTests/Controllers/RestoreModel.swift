@@ -182,6 +182,9 @@ final class RestoreModel {
 
     /// As `InterruptedRestore.abort`. Returns false if it is refused.
     private func abort() throws -> Bool {
+        // An open fault (docs/safety.md): an activation that is still on its way can overtake the abort.
+        var isOvertaken = false
+        for case (_, .restore(.activate)) in late { isOvertaken = true }
         let seen = try observe()
         if servesUnfinishedRestore(seen) {
             reached.insert("abort refused")
@@ -189,6 +192,7 @@ final class RestoreModel {
         }
         for (index, state) in seen.enumerated().reversed()
         where state.phase == .loading || state.phase == .verified {
+            if isOvertaken { undone.insert(index) }
             try call(index, .restore(.abort(restoreID: state.restoreID)))
             reached.insert("aborted")
         }
