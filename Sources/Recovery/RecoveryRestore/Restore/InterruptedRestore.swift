@@ -113,9 +113,14 @@ package struct InterruptedRestore {
     }
 
     /// The built-in keyspaces open last, so that an interrupted abort does not look like an empty cluster.
+    /// Only the first verified part goes before all, because its activation may still be on its way. If that has arrived,
+    /// the abort fails before it has emptied any other.
     private func abort(_ aborted: [Part]) async throws {
-        var deleted: Set<String> = []
-        for part in aborted.reversed()
+        var (deleted, order): (Set<String>, [Part]) = ([], aborted.reversed())
+        if let first = order.lastIndex(where: { $0.state.progress.phase == .verified }) {
+            order.insert(order.remove(at: first), at: 0)
+        }
+        for part in order
         where !part.isProvisional || deleted.insert(part.keyspace).inserted {
             _ = try await client.abortRestore(keyspace: part.name, restoreID: part.state.restoreID)
         }

@@ -32,9 +32,10 @@ struct ControllerViolation: Error, CustomStringConvertible {
 
     @Test func anInterruptedRestoreServesNoPartialDataAndCanBeFinishedOrAborted() throws {
         let backups = try ["a", "b"].map(RestoreModel.Backup.init)
+        // In seed 2746, a delayed activation arrives during an abort.
         // In a rare seed, a delayed abort empties a keyspace whose activation is still to come.
         run(
-            seeds: 0..<60, further: 60..<30_000,
+            seeds: Array(0..<60) + [2746], further: 60..<30_000,
             reaching: [
                 "resumed", "rolled back", "aborted", "abort refused", "late call", "replaced",
                 "undone before activation",

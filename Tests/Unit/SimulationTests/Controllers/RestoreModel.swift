@@ -182,17 +182,17 @@ final class RestoreModel {
 
     /// As `InterruptedRestore.abort`. Returns false if it is refused.
     private func abort() throws -> Bool {
-        // An open fault (docs/safety.md): an activation that is still on its way can overtake the abort.
-        var isOvertaken = false
-        for case (_, .restore(.activate)) in late { isOvertaken = true }
         let seen = try observe()
         if servesUnfinishedRestore(seen) {
             reached.insert("abort refused")
             return false
         }
-        for (index, state) in seen.enumerated().reversed()
+        var order = Array(seen.enumerated().reversed())
+        if let first = order.lastIndex(where: { $0.element.phase == .verified }) {
+            order.insert(order.remove(at: first), at: 0)
+        }
+        for (index, state) in order
         where state.phase == .loading || state.phase == .verified {
-            if isOvertaken { undone.insert(index) }
             try call(index, .restore(.abort(restoreID: state.restoreID)))
             reached.insert("aborted")
         }
