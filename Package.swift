@@ -131,6 +131,7 @@ let package = Package(
                 "RecordModel", "RecordStore", heap,
             ]),
 
+        pure("EarlierTerms", ["RecordStore"]),
         pure("Sealing"),
         pure(
             "NHSRecords",
@@ -313,7 +314,8 @@ let package = Package(
         .target(
             name: "NodeRuntime",
             dependencies: [
-                "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
+                "EarlierTerms", "Primitives", "Consensus", "MultiRaft", "ReplicatedLog",
+                "RecordModel",
                 "StorageEngine", "RecordStore", "RocksDBEngine", "WireProtocol", "RPC",
                 "TransportSecurity", "ResourceLimits", "Gzip", "PeerProtocol", "StoreAPI",
                 "Coordination",
@@ -401,7 +403,8 @@ let package = Package(
         .target(
             name: "RecoveryRestore",
             dependencies: [
-                "AccessModel", "BackupRepository", "BoltFile", "Cryptography", "FHIRCore",
+                "EarlierTerms", "AccessModel", "BackupRepository", "BoltFile", "Cryptography",
+                "FHIRCore",
                 "FHIRSearch", "FHIRValidation", "JSON", "MultiRaft", "NodeRuntime", "ObjectStorage",
                 "OperatorTools", "OutgoingHTTP", "Primitives", "RecordModel", "RecordStore",
                 "RecoveryRepository", "SnapshotArchive", "SpineClient", "StorageEngine", "StoreAPI",
@@ -465,7 +468,8 @@ let package = Package(
         .target(
             name: "SpineTesting",
             dependencies: [
-                "SpineClient", "Primitives", "RecordModel", "RecordStore", "StorageEngine",
+                "EarlierTerms", "SpineClient", "Primitives", "RecordModel", "RecordStore",
+                "StorageEngine",
                 "FHIRCore", "WireProtocol", "RPC", "Consensus", "MultiRaft", "ResourceLimits",
                 "StoreAPI", "Routing", "EtcdAPI", "RecordsAPI", nioCore, nioPosix, protobuf,
                 log,
@@ -582,7 +586,9 @@ let package = Package(
             swiftSettings: strict),
         test("StorageEngineTests", ["StorageEngine", "RocksDBEngine", "Primitives"]),
         test("RecordModelTests", ["RecordModel", "Primitives"]),
-        test("RecordStoreTests", ["RecordStore", "RecordModel", "StorageEngine", "Primitives"]),
+        test(
+            "RecordStoreTests",
+            ["EarlierTerms", "RecordStore", "RecordModel", "StorageEngine", "Primitives"]),
         test(
             "SimulationTests",
             [
@@ -603,7 +609,7 @@ let package = Package(
         .testTarget(
             name: "FHIRServerTests",
             dependencies: [
-                "Coordination", "Transactions",
+                "EarlierTerms", "Coordination", "Transactions",
                 "FHIRDatabase", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema",
                 "FHIRValidation",
                 "JSON",
@@ -618,7 +624,7 @@ let package = Package(
         test(
             "RecoveryTests",
             [
-                "StoreAPI", "Transactions",
+                "EarlierTerms", "StoreAPI", "Transactions",
                 "FHIRSearch", "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage",
                 "Primitives",
                 "RecordModel", "RecordStore", "RecoveryAnalysis", "RecoveryDrill",
@@ -676,9 +682,9 @@ let folders: [String: Set<String>] = [
         "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", "TextFiles",
     ],
     "Server": [
-        "AccessControl", "AccessModel", "AdminAPI", "AuditTrail", "EtcdAPI", "NodeRuntime",
-        "PeerProtocol",
-        "RecordsAPI", "Routing", "StoreAPI",
+        "AccessControl", "AccessModel", "AdminAPI", "AuditTrail", "EarlierTerms", "EtcdAPI",
+        "NodeRuntime",
+        "PeerProtocol", "RecordsAPI", "Routing", "StoreAPI",
     ],
     "FHIR": [
         "FHIRAPI", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",

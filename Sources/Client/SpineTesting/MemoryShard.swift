@@ -1,3 +1,4 @@
+import EarlierTerms
 import FHIRCore
 import Primitives
 import RecordModel
@@ -35,7 +36,8 @@ final class MemoryShard {
         self.keyspace = keyspace
         self.clock = clock
         store = Self.sound { () throws(RecordStoreError) in
-            try RecordStore(engine: engine, group: keyspace.group, keyspace: keyspace)
+            try RecordStore(
+                engine: engine, group: keyspace.group, keyspace: keyspace, retiredTerms: .fhir)
         }
         let now = clock.now
         leases = LeaseClock(leases: [], now: now)
@@ -97,7 +99,9 @@ final class MemoryShard {
 
     /// Checks a client's command as a member does, then applies it.
     func submit(_ body: Command.Body, by actor: String?) -> Result<CommandOutcome, NodeError> {
-        let refusal = body.resourceWriteRefusal(in: keyspace) { ResourceKey($0) != nil }
+        let refusal = body.resourceWriteRefusal(in: keyspace, retiredTerms: .fhir) {
+            ResourceKey($0) != nil
+        }
         return refusal.map { .failure(.refused($0)) } ?? .success(apply(body, by: actor))
     }
 

@@ -47,6 +47,7 @@ package final class RecordStore: Sendable {
     package init(
         engine: any StorageEngine, group: GroupID, keyspace: KeyspaceID,
         startRevision: Revision = .initial, startsClosed: Bool = false,
+        retiredTerms: RetiredTerms? = nil,
         limits: CommandLimits = .first, counting: KeyCountLimits = KeyCountLimits()
     ) throws(RecordStoreError) {
         self.limits = limits
@@ -54,7 +55,9 @@ package final class RecordStore: Sendable {
         self.group = group
         self.keyspace = keyspace
         self.startRevision = startRevision
-        layout = KeyLayout(group: group, keyspace: keyspace, startsClosed: startsClosed)
+        layout = KeyLayout(
+            group: group, keyspace: keyspace, startsClosed: startsClosed,
+            retiredTerms: keyspace.isFHIR ? retiredTerms : nil)
         let view = try storage { () throws(StorageError) in try engine.makeReadView() }
         let state = try AppliedState.load(from: view, layout)
         shared = Mutex(Shared(state: state, trail: DigestTrail([state.mark])))

@@ -1,3 +1,4 @@
+import EarlierTerms
 import FHIRCore
 import FHIRDatabase
 import FHIRSearch
@@ -108,8 +109,10 @@ extension FHIRClient {
         for term in terms {
             let write = RecordWrite(key: [1], change: .delete, conditions: [.termUnused(term)])
             let body = Command.Body.write(RecordBatch([write]), nil)
-            #expect(body.resourceWriteRefusal(in: .default) { _ in false } == nil)
-            let refusal = try #require(body.resourceWriteRefusal(in: .fhir) { _ in false })
+            #expect(
+                body.resourceWriteRefusal(in: .default, retiredTerms: .fhir) { _ in false } == nil)
+            let refusal = try #require(
+                body.resourceWriteRefusal(in: .fhir, retiredTerms: .fhir) { _ in false })
             let match = TermMatch(name: term.name, values: .exact(term.value))
             #expect(throws: RecordReadFailure.refused(refusal)) {
                 try reader.query(

@@ -1,3 +1,4 @@
+import EarlierTerms
 import FHIRDatabase
 import FHIRServer
 import Primitives
@@ -59,7 +60,8 @@ final class TestRecordService: RecordService {
     }
 
     private static func emptyStore() throws -> RecordStore {
-        try RecordStore(engine: MemoryEngine(), group: .fhirKeyspace, keyspace: .fhir)
+        try RecordStore(
+            engine: MemoryEngine(), group: .fhirKeyspace, keyspace: .fhir, retiredTerms: .fhir)
     }
 
     /// Calls so far that were made without a gatekeeper's ticket.

@@ -3,12 +3,6 @@ import Testing
 
 /// `Sources/Core` stores keys and values. It knows no FHIR resource type and no NHS number.
 @Suite struct CoreVocabularyTests {
-    /// They apply log entries of release 0.5.0 (docs/formats/fhir-records.md, "Terms without rows").
-    private static let exempt: Set<String> = [
-        "Sources/Core/RecordStore/Earlier/CoveredType+Earlier.swift",
-        "Sources/Core/RecordStore/Earlier/TermCover+Earlier.swift",
-    ]
-
     /// The lines that have a type in a literal, or name a Patient or the NHS anywhere.
     private static func findings(in text: String, types: Set<Substring>) -> [String] {
         text.split(separator: "\n").map(String.init).filter { line in
@@ -35,9 +29,20 @@ import Testing
             Self.findings(in: "let a = \"Task/\"\nTask {}\n// NHS number", types: types).count == 2)
         for file in try repository.files(below: "Sources/Core", extensions: ["swift"]) {
             let found = Self.findings(in: file.text, types: types)
-            #expect(
-                found.isEmpty != Self.exempt.contains(file.path), "\(file.path): \(found.prefix(3))"
-            )
+            #expect(found.isEmpty, "\(file.path): \(found.prefix(3))")
         }
+    }
+
+    /// Without them, a replica would apply a log entry of release 0.5.0 otherwise than its peers.
+    @Test func everyStoreAboveCoreGetsTheRetiredTerms() throws {
+        var stores: Int = 0
+        for file in try Repository().files(below: "Sources", extensions: ["swift"])
+        where !file.path.hasPrefix("Sources/Core/") && file.text.hasBytes(" RecordStore(") {
+            for call in file.text.components(separatedBy: " RecordStore(").dropFirst() {
+                stores += 1
+                #expect(call.prefix(300).contains("retiredTerms: .fhir"), "\(file.path)")
+            }
+        }
+        #expect(stores >= 4)
     }
 }

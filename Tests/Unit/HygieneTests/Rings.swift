@@ -19,6 +19,7 @@ enum Rings {
         "Transfers": ["Primitives", "RecordModel", "Transactions"],
         "JSON": [],
         "Sealing": [],
+        "EarlierTerms": ["RecordStore"],
         "Diagnosis": ["Primitives", "MultiRaft"],
         "AccessModel": ["Primitives", "RecordModel", "JSON"],
         "FHIRCore": ["Primitives", "JSON"],

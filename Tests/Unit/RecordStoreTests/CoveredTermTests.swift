@@ -1,3 +1,4 @@
+import EarlierTerms
 import Primitives
 import RecordModel
 import StorageEngine
@@ -27,7 +28,7 @@ struct PatientTerms {
     }
 
     private static func head(_ name: String) -> Bytes {
-        CoveredType.named(in: bytes(name), before: ".")?.name(bytes(name))?.head ?? []
+        RetiredTerms.fhir.type(in: bytes(name), before: ".")?.name(bytes(name))?.head ?? []
     }
 
     private static func time(_ microseconds: Int64) -> Bytes {
@@ -210,7 +211,7 @@ extension Shard {
     ) {
         let key = "Patient/\(number)"
         let head = try #require(
-            CoveredType.named(in: bytes(key), before: "/")?.name(bytes("Patient.family"))
+            RetiredTerms.fhir.type(in: bytes(key), before: "/")?.name(bytes("Patient.family"))
         ).head
         return (
             put(key, "v", [term("Patient._id", "\(number)"), term("Patient.family", family)]),

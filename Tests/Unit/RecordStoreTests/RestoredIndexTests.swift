@@ -24,7 +24,7 @@ import Testing
             let records = try source.range(RangeRequest(range: .everything)).records
             let needed = Set(
                 records.flatMap { record in
-                    let cover = TermCover(key: record.key, in: .fhir)
+                    let cover = TermCover(key: record.key, in: layout)
                     return record.terms.filter { cover?.claim(of: $0) ?? .row == .row }.map {
                         layout.index($0, record.key)
                     }

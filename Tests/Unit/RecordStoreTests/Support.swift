@@ -1,3 +1,4 @@
+import EarlierTerms
 import Primitives
 import RecordModel
 import RecordStore
@@ -70,7 +71,7 @@ final class Shard {
         self.engine = engine
         store = try RecordStore(
             engine: engine, group: keyspace.group, keyspace: keyspace, startRevision: startRevision,
-            limits: limits,
+            retiredTerms: .fhir, limits: limits,
             counting: counting)
     }
 

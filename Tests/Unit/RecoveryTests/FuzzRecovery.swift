@@ -1,3 +1,4 @@
+import EarlierTerms
 import FHIRSearch
 import AccessModel
 import AuditTrail
@@ -197,7 +198,8 @@ private func restoreIndexPack(_ bytes: Bytes) throws {
 /// As a part of a restore by ingestion.
 private func stageRows(_ bytes: Bytes) throws {
     let store = try RecordStore(
-        engine: MemoryEngine(), group: KeyspaceID.fhir.group, keyspace: .fhir, startsClosed: true)
+        engine: MemoryEngine(), group: KeyspaceID.fhir.group, keyspace: .fhir, startsClosed: true,
+        retiredTerms: .fhir)
     let stage = Command(
         id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1),
         body: .restore(.stage(restoreID: RestoreProgress.awaitedID)))

@@ -1,3 +1,4 @@
+import EarlierTerms
 import BackupRepository
 import Cryptography
 import Foundation
@@ -137,7 +138,8 @@ final class Shard: Sendable {
         startsClosed: Bool = false, clock: ShardClock = ShardClock()
     ) throws {
         store = try RecordStore(
-            engine: engine, group: keyspace.group, keyspace: keyspace, startsClosed: startsClosed)
+            engine: engine, group: keyspace.group, keyspace: keyspace, startsClosed: startsClosed,
+            retiredTerms: .fhir)
         self.clock = clock
         now = max(now, UTCTime(microseconds: store.newestTimestamp.microseconds))
     }

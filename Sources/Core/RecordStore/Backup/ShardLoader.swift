@@ -145,11 +145,13 @@ package struct ShardLoader: Sendable {
 
     package init(
         keyspace: KeyspaceID, point: RestoreCommand.Point,
-        metadata: KeyspaceMetadata
+        metadata: KeyspaceMetadata, retiredTerms: RetiredTerms? = nil
     ) throws(RecordStoreError) {
         if let fault = point.fault ?? point.jumpFault { throw .inconsistent(fault) }
         (self.point, self.metadata) = (point, metadata)
-        layout = KeyLayout(group: keyspace.group, keyspace: keyspace)
+        layout = KeyLayout(
+            group: keyspace.group, keyspace: keyspace,
+            retiredTerms: keyspace.isFHIR ? retiredTerms : nil)
         leases = Set(metadata.leases.map(\.id))
     }
 
@@ -255,7 +257,7 @@ package struct ShardLoader: Sendable {
     private func addLive(_ record: Record, at position: VersionPosition, to rows: inout Output) {
         let cover: TermCover? =
             omitsRetiredTerms && index != nil
-            ? TermCover(key: record.key, in: layout.keyspace) : nil
+            ? TermCover(key: record.key, in: layout) : nil
         for term in record.terms where cover?.claim(of: term) ?? .row == .row {
             rows.tables.append(layout.index(term, record.key), StoredIndexEntry.value)
         }

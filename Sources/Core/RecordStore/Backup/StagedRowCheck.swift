@@ -106,7 +106,7 @@ struct StagedRowCheck {
         if let fault = restore.boundsFault(in: version, skipped: skipped) {
             try require(false, fault)
         }
-        let cover = TermCover(key: record.key, in: layout.keyspace)
+        let cover = TermCover(key: record.key, in: layout)
         for term in record.terms {
             if cover?.claim(of: term) ?? .row == .row {
                 lookups &+= Self.hash(layout.index(term, record.key))
@@ -126,7 +126,7 @@ struct StagedRowCheck {
             let value = OrderedBytes.read(row, at: &offset),
             let key = OrderedBytes.read(row, at: &offset), offset == row.count
         else { throw RecordStoreError.corruptRow(table: "index", nil) }
-        let claim = TermCover(key: key, in: layout.keyspace)?.claim(
+        let claim = TermCover(key: key, in: layout)?.claim(
             of: IndexTerm(name: name, value: value))
         return claim ?? .row != .row
     }

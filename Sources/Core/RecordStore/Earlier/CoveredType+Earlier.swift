@@ -1,64 +1,46 @@
 import Primitives
 
-/// The names of one resource type's record terms that a key or a derived entry can cover.
-///
-/// This is part of the format: a change would hide the records whose terms have no rows.
-final class CoveredType: Sendable {
-    /// R4's types in alphabetical order. Each has the number of its parameter `identifier`, and those of its other
-    /// parameters with record terms. The numbers are those in derived terms.
-    private static let table = """
-        Account,6 ActivityDefinition,17 AdverseEvent AllergyIntolerance,12 Appointment,10
-        AppointmentResponse,8 AuditEvent Basic,9 Binary BiologicallyDerivedProduct BodyStructure,6
-        Bundle,7 CapabilityStatement CarePlan,16 CareTeam,9 CatalogEntry ChargeItem,12
-        ChargeItemDefinition,14 Claim,12 ClaimResponse,8 ClinicalImpression,11 CodeSystem,15
-        Communication,9 CommunicationRequest,11 CompartmentDefinition Composition,14 ConceptMap,14
-        Condition,17 Consent,12 Contract,8 Coverage,10 CoverageEligibilityRequest,9
-        CoverageEligibilityResponse,8 DetectedIssue,9 Device,8 DeviceDefinition,6 DeviceMetric,7
-        DeviceRequest,13 DeviceUseStatement,7 DiagnosticReport,13 DocumentManifest,9
-        DocumentReference,17 EffectEvidenceSynthesis,14 Encounter,13 Endpoint,7 EnrollmentRequest,6
-        EnrollmentResponse,6 EpisodeOfCare,9 EventDefinition,17 Evidence,17 EvidenceVariable,17
-        ExampleScenario,12 ExplanationOfBenefit,15 FamilyMemberHistory,8 Flag,9 Goal,8
-        GraphDefinition Group,11 GuidanceResponse,6 HealthcareService,10 ImagingStudy,11
-        Immunization,7 ImmunizationEvaluation,8 ImmunizationRecommendation,7 ImplementationGuide
-        InsurancePlan,14 Invoice,8 Library,18 Linkage List,10 Location,13 Measure,17 MeasureReport,8
-        Media,10 Medication,9 MedicationAdministration,10 MedicationDispense,9 MedicationKnowledge
-        MedicationRequest,11 MedicationStatement,10 MedicinalProduct,6
-        MedicinalProductAuthorization,8 MedicinalProductContraindication MedicinalProductIndication
-        MedicinalProductIngredient MedicinalProductInteraction MedicinalProductManufactured
-        MedicinalProductPackaged,6 MedicinalProductPharmaceutical,6
-        MedicinalProductUndesirableEffect MessageDefinition,16 MessageHeader MolecularSequence,9
-        NamingSystem NutritionOrder,10 Observation,37 ObservationDefinition OperationDefinition
-        OperationOutcome Organization,14 OrganizationAffiliation,10 Parameters
-        Patient,21,birthdate=13,family=17,gender=18,given=20 PaymentNotice,7 PaymentReconciliation,8
-        Person,15,birthdate=12,gender=14 PlanDefinition,18
-        Practitioner,18,family=15,gender=16,given=17 PractitionerRole,10 Procedure,11 Provenance
-        Questionnaire,16 QuestionnaireResponse,10 RelatedPerson,16,birthdate=13,gender=15
-        RequestGroup,11 ResearchDefinition,17 ResearchElementDefinition,17 ResearchStudy,9
-        ResearchSubject,7 RiskAssessment,9 RiskEvidenceSynthesis,14 Schedule,9 SearchParameter
-        ServiceRequest,12 Slot,7 Specimen,12 SpecimenDefinition,7 StructureDefinition,19
-        StructureMap,13 Subscription Substance,10 SubstanceNucleicAcid SubstancePolymer
-        SubstanceProtein SubstanceReferenceInformation SubstanceSourceMaterial
-        SubstanceSpecification SupplyDelivery,6 SupplyRequest,8 Task,13 TerminologyCapabilities
-        TestReport,6 TestScript,13 ValueSet,15 VerificationResult VisionPrescription,8
-        """
+/// The record terms that new versions lack, and that stored versions may have without rows. The host supplies them.
+package final class RetiredTerms: Sendable {
+    private let byName: [ArraySlice<UInt8>: CoveredType]
+    private let keptName: Bytes
+    private let keptPrefix: Bytes
 
-    private static let byName: [ArraySlice<UInt8>: CoveredType] = {
-        var types: [ArraySlice<UInt8>: CoveredType] = [:]
-        for (index, word) in table.split(whereSeparator: \.isWhitespace).enumerated() {
+    /// - Parameters:
+    ///   - types: words of a type, the number of its parameter `identifier`, and `code=number` for its other parameters,
+    ///     with commas between them. These numbers, and the word's place, are those in derived terms.
+    ///   - keptName: the one name whose values are not retired if they start with `keptPrefix`.
+    package init(types: String, keptName: String, keptPrefix: String) {
+        var byName: [ArraySlice<UInt8>: CoveredType] = [:]
+        for (index, word) in types.split(whereSeparator: \.isWhitespace).enumerated() {
             let fields = word.split(separator: ",")
-            types[Bytes(fields[0].utf8)[...]] = CoveredType(
+            byName[Bytes(fields[0].utf8)[...]] = CoveredType(
                 fields[0], number: UInt8(index + 1), parameters: fields.dropFirst())
         }
-        return types
-    }()
+        self.byName = byName
+        (self.keptName, self.keptPrefix) = (Bytes(keptName.utf8), Bytes(keptPrefix.utf8))
+    }
 
+    /// The type whose name is followed by `separator` at the start of `text`.
+    func type(in text: Bytes, before separator: Unicode.Scalar) -> CoveredType? {
+        text.firstIndex(of: UInt8(ascii: separator)).flatMap { byName[text[..<$0]] }
+    }
+
+    func keeps(_ name: Bytes, _ value: Bytes) -> Bool {
+        name == keptName && value.count >= keptPrefix.count
+            && value[..<keptPrefix.count] == keptPrefix[...]
+    }
+}
+
+/// The names of one type's record terms that a key or a derived entry can cover.
+final class CoveredType: Sendable {
     let names: [CoveredName]
     /// The length and the form of each name. Reading them counts no references, on which threads would contend.
     let shapes: [(bytes: Int, form: CoveredName.Form)]
     /// The names, one after the other.
     private let spellings: Bytes
 
-    private init(_ type: Substring, number: UInt8, parameters: ArraySlice<Substring>) {
+    fileprivate init(_ type: Substring, number: UInt8, parameters: ArraySlice<Substring>) {
         func name(_ code: String, _ form: CoveredName.Form, _ parameter: UInt8) -> CoveredName {
             CoveredName(
                 name: Bytes("\(type).\(code)".utf8), keyPrefix: Bytes("\(type)/".utf8), form: form,
@@ -85,11 +67,6 @@ final class CoveredType: Sendable {
         self.names = names
         shapes = names.map { ($0.name.count, $0.form) }
         spellings = names.flatMap(\.name)
-    }
-
-    /// The type whose name is followed by `separator` at the start of `text`.
-    static func named(in text: Bytes, before separator: Unicode.Scalar) -> CoveredType? {
-        text.firstIndex(of: UInt8(ascii: separator)).flatMap { byName[text[..<$0]] }
     }
 
     func name(_ name: Bytes) -> CoveredName? { number(of: name).map { names[$0] } }

@@ -80,7 +80,7 @@ extension ShardView {
     func coveredTerms(of match: TermMatch, within budget: LookupBudget?) throws(RecordStoreError)
         -> CoveredTerms?
     {
-        guard let name = TermCover.name(of: match, in: layout.keyspace),
+        guard let name = TermCover.name(of: match, among: layout.retiredTerms),
             let index = try derivedState(), index.coversTerms
         else { return nil }
         return CoveredTerms(name, match.values, self, index.packing, budget)
@@ -90,7 +90,7 @@ extension ShardView {
     func checkIndexed(_ matches: some Sequence<TermMatch>) throws(RecordReadFailure) {
         guard layout.keyspace.isFHIR,
             matches.contains(where: {
-                TermCover.name(of: $0, in: layout.keyspace)?.needsPostings == true
+                TermCover.name(of: $0, among: layout.retiredTerms)?.needsPostings == true
             }),
             let restoring = try reading({ () throws(RecordStoreError) in try derivedState() })?
                 .restoring

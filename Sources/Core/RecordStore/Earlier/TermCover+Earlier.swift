@@ -13,18 +13,15 @@ struct TermCover: Sendable {
         case entry
     }
 
-    private static let nhsNumberName = Bytes("Patient.identifier|".utf8)
-    private static let nhsNumberPrefix = Bytes("https://fhir.nhs.uk/Id/nhs-number\0".utf8)
-
+    unowned(unsafe) private let retired: RetiredTerms
     private let key: Bytes
     private let type: CoveredType
 
     /// nil if all terms of the record need rows.
-    init?(key: Bytes, in keyspace: KeyspaceID) {
-        guard keyspace.isFHIR, let type = CoveredType.named(in: key, before: "/") else {
-            return nil
-        }
-        (self.key, self.type) = (key, type)
+    init?(key: Bytes, in layout: KeyLayout) {
+        guard let retired = layout.retiredTerms, let type = retired.type(in: key, before: "/")
+        else { return nil }
+        (self.retired, self.key, self.type) = (retired, key, type)
     }
 
     func claim(of term: IndexTerm) -> Claim {
@@ -33,7 +30,7 @@ struct TermCover: Sendable {
         if form == .id {
             return key[type.names[number].keyPrefix.count...] == term.value[...] ? .key : .row
         }
-        if form == .systemToken, Self.isNHSNumber(term.name, term.value) { return .row }
+        if form == .systemToken, retired.keeps(term.name, term.value) { return .row }
         return term.value.withUnsafeBytes { form.admits($0) } ? .entry : .row
     }
 
@@ -48,30 +45,25 @@ struct TermCover: Sendable {
 
     /// The derived terms of which any one covers it; nil unless its claim is `entry`.
     func range(of term: IndexTerm) -> TermRange? {
-        Self.isNHSNumber(term.name, term.value) ? nil : type.name(term.name)?.terms(for: term.value)
+        retired.keeps(term.name, term.value) ? nil : type.name(term.name)?.terms(for: term.value)
     }
 
     /// The name, if a term that matches may have no row.
-    static func name(of match: TermMatch, in keyspace: KeyspaceID) -> CoveredName? {
-        guard keyspace.isFHIR else { return nil }
+    static func name(of match: TermMatch, among retired: RetiredTerms?) -> CoveredName? {
+        guard let retired else { return nil }
         switch match.values {
         case .exact(let value), .prefix(let value):
-            if isNHSNumber(match.name, value) { return nil }
+            if retired.keeps(match.name, value) { return nil }
         case .range: break
         }
-        return CoveredType.named(in: match.name, before: ".")?.name(match.name)
-    }
-
-    private static func isNHSNumber(_ name: Bytes, _ value: Bytes) -> Bool {
-        name == nhsNumberName && value.count >= nhsNumberPrefix.count
-            && value[..<nhsNumberPrefix.count] == nhsNumberPrefix[...]
+        return retired.type(in: match.name, before: ".")?.name(match.name)
     }
 }
 
 extension TermMatch {
     /// Refuses a client's lookup by a term that new versions of resources lack. Never call this in apply.
-    func retirement(in keyspace: KeyspaceID) -> CommandRefusal? {
-        guard let covered = TermCover.name(of: self, in: keyspace) else { return nil }
+    func retirement(among retired: RetiredTerms?) -> CommandRefusal? {
+        guard let covered = TermCover.name(of: self, among: retired) else { return nil }
         let term = String(decoding: name, as: UTF8.self)
         var search = String(term.map { $0 == "." ? "?" : $0 })
         if covered.form == .dayEnd { search.removeLast(":end".count) }
@@ -86,7 +78,7 @@ extension TermMatch {
 extension ShardWriter {
     /// Gives a live record the rows that it needs with a new entry, and deletes the others.
     func index(_ record: Record, coveredBy entry: [Bytes]?) throws(RecordStoreError) {
-        guard let cover = TermCover(key: record.key, in: layout.keyspace) else { return }
+        guard let cover = TermCover(key: record.key, in: layout) else { return }
         for term in record.terms where cover.claim(of: term) != .row {
             let row = layout.index(term, record.key)
             if cover.range(of: term)?.containsAny(of: entry ?? []) == false {

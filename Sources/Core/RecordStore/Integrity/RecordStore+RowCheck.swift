@@ -84,7 +84,7 @@ extension RecordStore {
         let version = try StoredVersion.decode(value, key: key, in: .current)
         guard case .put(let record) = version.kind else { return nil }
         var terms = record.terms
-        if let index, index.coversTerms, let cover = TermCover(key: key, in: layout.keyspace) {
+        if let index, index.coversTerms, let cover = TermCover(key: key, in: layout) {
             terms = terms.filter { cover.claim(of: $0) == .row }
         }
         for term in terms where try tables.value(for: layout.index(term, key)) == nil {

@@ -19,7 +19,9 @@ extension RecordReader {
             )
         }
         for match in query.clauses.lazy.flatMap(\.alternatives) {
-            if let refusal = match.retirement(in: shard.layout.keyspace) { throw .refused(refusal) }
+            if let refusal = match.retirement(among: shard.layout.retiredTerms) {
+                throw .refused(refusal)
+            }
         }
         try checkReadable(query.revision ?? revision)
         try checkPrepared(Footprint(query.clauses), at: query.revision)

@@ -35,11 +35,13 @@ struct RawRange: Hashable, Sendable {
 }
 
 /// Where one shard's rows are (docs/formats/record-tables.md).
-struct KeyLayout: Hashable, Sendable {
+struct KeyLayout: Sendable {
     let group: GroupID
     let keyspace: KeyspaceID
     /// The shard was created for a restore into a running cluster. Without an `applied` row, it awaits that restore.
     var startsClosed = false
+    /// nil outside FHIR keyspaces. It lives as long as the process, and all threads would contend on its reference count.
+    unowned(unsafe) var retiredTerms: RetiredTerms?
     /// Owner of `revisions` and `index` rows. One segment a group, until a shard can split.
     var segment: UInt32 { group.rawValue }
 

@@ -12,12 +12,12 @@ extension Command.Body {
     ///
     /// Call this before proposing, never in apply: a log may already hold such commands.
     package func resourceWriteRefusal(
-        in keyspace: KeyspaceID, isResourceKey: (Bytes) -> Bool
+        in keyspace: KeyspaceID, retiredTerms: RetiredTerms, isResourceKey: (Bytes) -> Bool
     ) -> CommandRefusal? {
         guard keyspace.isFHIR else { return nil }
         if case .write(let batch, _) = self {
             for match in Footprint(.batch(batch)).queries.joined().flatMap(\.alternatives) {
-                if let refusal = match.retirement(in: keyspace) { return refusal }
+                if let refusal = match.retirement(among: retiredTerms) { return refusal }
             }
         }
         guard let key = firstKeyValuePut(where: isResourceKey) else { return nil }

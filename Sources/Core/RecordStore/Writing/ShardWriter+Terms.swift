@@ -7,7 +7,7 @@ import RecordModel
 extension ShardWriter {
     /// Both lists are in order. Without a cover, only the terms that are in one of them are written or deleted.
     func index(_ key: Bytes, from old: [IndexTerm], to new: [IndexTerm]) {
-        let cover: TermCover? = new.isEmpty ? nil : TermCover(key: key, in: layout.keyspace)
+        let cover: TermCover? = new.isEmpty ? nil : TermCover(key: key, in: layout)
         // Terms are supplied only by a command that has read the index's state.
         let entry: [Bytes]? =
             cover != nil && knownIndexState?.state?.coversTerms == true

@@ -1,3 +1,4 @@
+import EarlierTerms
 import BackupRepository
 import Cryptography
 import FHIRCore
@@ -151,6 +152,8 @@ package final class GroupBuilder {
 
 extension ShardLoader {
     init(_ keyspace: RestoredKeyspace) throws {
-        try self.init(keyspace: keyspace.id, point: keyspace.point, metadata: keyspace.metadata)
+        try self.init(
+            keyspace: keyspace.id, point: keyspace.point, metadata: keyspace.metadata,
+            retiredTerms: .fhir)
     }
 }

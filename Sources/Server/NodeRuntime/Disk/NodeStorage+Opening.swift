@@ -1,3 +1,4 @@
+import EarlierTerms
 import Consensus
 import Logging
 import Primitives
@@ -205,7 +206,7 @@ extension NodeStorage {
                 try RecordStore(
                     engine: engine, group: keyspace.group, keyspace: keyspace,
                     startRevision: replicas.startRevision(of: keyspace),
-                    startsClosed: replicas.startsClosed(keyspace)))
+                    startsClosed: replicas.startsClosed(keyspace), retiredTerms: .fhir))
         }
         return (engine, stores)
     }

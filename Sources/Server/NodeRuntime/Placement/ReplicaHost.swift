@@ -1,3 +1,4 @@
+import EarlierTerms
 import Consensus
 import Logging
 import MultiRaft
@@ -109,7 +110,8 @@ final class ReplicaHost: NodeComponent {
 
         let store = try RecordStore(
             engine: storage.engine, group: group, keyspace: entry.keyspace,
-            startRevision: entry.startRevision, startsClosed: entry.startsClosed)
+            startRevision: entry.startRevision, startsClosed: entry.startsClosed,
+            retiredTerms: .fhir)
         var generator = SystemRandomNumberGenerator()
         let raft = try GroupSetup.openGroup(
             known, replica: entry.replica, bootstrap: entry.bootstrap,

@@ -1,3 +1,4 @@
+import EarlierTerms
 import Foundation
 import MultiRaft
 import Primitives
@@ -89,7 +90,7 @@ package final class StoppedNode {
             try RecordStore(
                 engine: engine, group: $0.group, keyspace: $0,
                 startRevision: replicas.startRevision(of: $0),
-                startsClosed: replicas.startsClosed($0))
+                startsClosed: replicas.startsClosed($0), retiredTerms: .fhir)
         }
         do {
             try replay(onto: stores)

@@ -1,3 +1,4 @@
+import EarlierTerms
 import MultiRaft
 import Primitives
 import RecordModel
@@ -113,7 +114,7 @@ final class Proposer: NodeComponent {
         // This replica would not apply the command. A retry is forwarded to another.
         guard !context.conditions.isPaused(keyspace.group) else { return refuse(.noLeader) }
         let refusal = body.resourceWriteRefusal(
-            in: keyspace, isResourceKey: context.configuration.isResourceKey)
+            in: keyspace, retiredTerms: .fhir, isResourceKey: context.configuration.isResourceKey)
         if let refusal { return refuse(.refused(refusal)) }
         // Replicas could not decode the command, and its client would get no response.
         if let actor, actor.utf8.count > RecordLimits.actorBytesMax {
