@@ -77,8 +77,6 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--only", type=phases, metavar="PHASES",
                         help=f"run these, even if they are done, and any missing ones that they need: {','.join(PHASES)}. "
                              f"These run only if named, or all as `restores`: {','.join(size_restores.MEASURED)}")
-    parser.add_argument("--released", type=lambda text: Path(text).resolve(), metavar="DIR",
-                        help="a release build of an earlier spined and spinectl, for released-offline")
     parser.add_argument("--phase-minutes", type=minutes, help="after which a phase fails (10, and 1 for each 10,000 patients)")
     parser.add_argument("--least-cache-mib", type=int, default=CACHE_MIB_MIN,
                         help=f"the cache where 2%% would be less ({CACHE_MIB_MIN}, which is spined's minimum)")
@@ -116,8 +114,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
         except BlockingIOError:
             raise ClusterError(f"another run is using {folder}") from None
         print(f"If the run stops, continue it with --keep {folder}", flush=True)
-        site = Site(folder, options.bin, count, options.seed, kept["port"], options.seconds, options.least_cache_mib, SlowDisk(folder),
-                    options.released)
+        site = Site(folder, options.bin, count, options.seed, kept["port"], options.seconds, options.least_cache_mib, SlowDisk(folder))
         # A phase that runs again outdates those that used its files.
         for name in [name for name in done if {name, *needs(name)} & set(options.only or ())]:
             del done[name]

@@ -142,7 +142,6 @@ class Site:
     """Of a round of requests."""
     cache_mib_min: int
     disk: SlowDisk
-    released: Path | None = None
     """The programs of an earlier release."""
 
     @property

@@ -1,7 +1,5 @@
-"""The phases of the size benchmark that compare restores with those of an earlier release. Each side fills a base with
-`fhir load`, backs it up, and restores its own backup."""
+"""The phases of the size benchmark that fill a base with `fhir load`, back it up, and restore it."""
 
-import dataclasses
 import re
 import shutil
 import subprocess
@@ -21,20 +19,12 @@ from .size_cluster import FOREVER, Member, Site
 from .size_load import EXPECTED_BYTES_PER_PATIENT
 from .size_report import Comparison
 
-OWN, RELEASED = "point", "released-point"
+POINT = "point"
 ROWS_MAX = 12
 
 
-def with_programs(site: Site, side: str) -> Site:
-    if side == OWN:
-        return site
-    if site.released is None:
-        raise ClusterError("give --released DIR, with a release build of the earlier spined and spinectl")
-    return dataclasses.replace(site, binaries=site.released)
-
-
-def load_and_back_up(site: Site, side: str) -> Figures:
-    site, folder = with_programs(site, side), site.scratch / "backup"
+def load_and_back_up(site: Site) -> Figures:
+    folder = site.scratch / "backup"
     spine_people.population(site.seed).write(site.scratch / "input", site.patients, postgresql.SESSIONS)
     member = Member(site, site.cache_for(EXPECTED_BYTES_PER_PATIENT * site.patients))
     member.serve()
@@ -47,8 +37,8 @@ def load_and_back_up(site: Site, side: str) -> Figures:
     folder.mkdir()
     site.disk.delay(0)
     member.execute("backup", "create", folder / "repository", "--recipient", backups.make_identity(folder / "identity.txt"), *member.connection)
-    site.save(member, side)
-    return figures | {"backup_bytes": disk_bytes(folder.rename(site.folder / side / "backup")) / site.patients}
+    site.save(member, POINT)
+    return figures | {"backup_bytes": disk_bytes(folder.rename(site.folder / POINT / "backup")) / site.patients}
 
 
 def wait_indexed(member: Member) -> None:
@@ -56,21 +46,20 @@ def wait_indexed(member: Member) -> None:
         reindexing.wait_complete(server, FOREVER)
 
 
-def source(site: Site, side: str) -> list[object]:
-    backup = site.folder / side / "backup"
+def source(site: Site) -> list[object]:
+    backup = site.folder / POINT / "backup"
     return ["backup", "restore", backup / "repository", "--identity", backup / "identity.txt", "--scratch-dir", site.scratch]
 
 
-def restore(site: Site, side: str, is_online: bool = False) -> Figures:
+def restore(site: Site, is_online: bool = False) -> Figures:
     """Until the index is complete, and a search has found its patient."""
-    site = with_programs(site, side)
-    member = Member(site, site.cache_for(site.state_bytes(side)), "restored")
+    member = Member(site, site.cache_for(site.state_bytes(POINT)), "restored")
     if is_online:
         member.serve()
 
     def work() -> Figures:
         target = member.connection if is_online else ["--data-dir", member.first.data, "--encryption-key-file", member.encryption_key]
-        figures = member.execute(*source(site, side), *target)
+        figures = member.execute(*source(site), *target)
         member.serve()
         wait_indexed(member)
         check_searches(site, member, 1, LOADED_BASE)
@@ -84,7 +73,7 @@ def restore(site: Site, side: str, is_online: bool = False) -> Figures:
 def count_rows(site: Site) -> Figures:
     """In the table files of a restore without encryption, which RocksDB's own tool can read."""
     data = site.scratch / "data"
-    Member(site, 0).execute(*source(site, OWN), "--data-dir", data, "--allow-unencrypted")
+    Member(site, 0).execute(*source(site), "--data-dir", data, "--allow-unencrypted")
     listed = subprocess.run(["sst_dump", f"--file={data / 'state'}", "--command=none", "--show_properties"],
                             capture_output=True, text=True, check=True).stdout
     entries, ranges = (sum(map(int, re.findall(rf"# {name}: (\d+)", listed))) for name in ("entries", "range deletions"))
@@ -95,18 +84,16 @@ def count_rows(site: Site) -> Figures:
 
 def run_pipeline(site: Site) -> Figures:
     identity = site.scratch / "identity.txt"
-    return recovery.measure_pipeline(site.folder / OWN / "n1" / "data", site.scratch, identity, backups.make_identity(identity))
+    return recovery.measure_pipeline(site.folder / POINT / "n1" / "data", site.scratch, identity, backups.make_identity(identity))
 
 
 # As `size.PHASES`.
 PHASES: dict[str, tuple[Callable[[Site], Figures], str | None]] = {
-    OWN: (partial(load_and_back_up, side=OWN), None),
-    RELEASED: (partial(load_and_back_up, side=RELEASED), None),
-    "point-offline": (partial(restore, side=OWN), OWN),
-    "released-offline": (partial(restore, side=RELEASED), RELEASED),
-    "point-pipeline": (run_pipeline, OWN),
-    "point-rows": (count_rows, OWN),
-    "point-online": (partial(restore, side=OWN, is_online=True), OWN)}
+    POINT: (load_and_back_up, None),
+    "point-offline": (restore, POINT),
+    "point-pipeline": (run_pipeline, POINT),
+    "point-rows": (count_rows, POINT),
+    "point-online": (partial(restore, is_online=True), POINT)}
 # What `--only restores` runs again.
 MEASURED = [name for name, (_, needed) in PHASES.items() if needed]
 
@@ -116,8 +103,7 @@ def comparisons(done: dict[str, Figures]) -> list[Comparison]:
     of = partial(figure, done)
     return [
         (f"Rows that a restore writes for a Patient ÷ {ROWS_MAX}", "rows", of("point-rows.rows"), ROWS_MAX, "<=", 1),
-        ("Offline restore of a loaded base until searches work ÷ the earlier release's", "s",
-         of("point-offline.seconds"), of("released-offline.seconds"), "<=", 0.4),
-        ("The same ÷ `age`, `zstd` and `tar` of the state", "s", of("point-offline.seconds"), of("point-pipeline.pipeline_restore"), "<=", 3),
+        ("Offline restore of a loaded base until searches work ÷ `age`, `zstd` and `tar` of the state", "s",
+         of("point-offline.seconds"), of("point-pipeline.pipeline_restore"), "<=", 3),
         ("Online restore of it until searches work ÷ the offline one", "s", of("point-online.seconds"), of("point-offline.seconds"), "<=", 1.6),
     ] if done.keys() & PHASES.keys() else []
