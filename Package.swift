@@ -556,6 +556,7 @@ let package = Package(
             path: "Benchmarks/Micro", swiftSettings: strict),
 
         // Tests.
+        .target(name: "TestWidth", path: "Tests/Unit/TestWidth"),
         test("HygieneTests", []),
         test("PrimitivesTests", ["Primitives"]),
         test(
@@ -703,7 +704,10 @@ let folders: [String: Set<String>] = [
     ],
     "Programs": ["Migrations", "Programs", "simulate", "spinectl", "spined"],
 ]
-for target in package.targets where target.isTest { target.path = "Tests/Unit/\(target.name)" }
+for target in package.targets where target.isTest {
+    target.path = "Tests/Unit/\(target.name)"
+    target.dependencies.append("TestWidth")
+}
 for target in package.targets where target.path == nil {
     guard let folder = folders.first(where: { $0.value.contains(target.name) })?.key else {
         fatalError("the target \(target.name) is in no folder of Sources")

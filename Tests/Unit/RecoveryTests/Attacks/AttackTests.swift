@@ -44,16 +44,13 @@ import RecoveryReconciliation
                 * (tally["suspect in a warning"] + tally["no default plan"]))
     }
 
-    /// Runs one seed at a time on each core.
+    /// A long run has one seed at a time on each core. A short one leaves the other threads to the tests beside it.
     private static func tally(of seeds: [UInt64]) async -> AttackTally {
-        await withTaskGroup(of: AttackTally.self) { group in
+        let width: Int = seeds == shortSeeds ? 1 : ProcessInfo.processInfo.activeProcessorCount
+        return await withTaskGroup(of: AttackTally.self) { group in
             var tally = AttackTally()
             for (index, seed) in seeds.enumerated() {
-                if index >= ProcessInfo.processInfo.activeProcessorCount,
-                    let own = await group.next()
-                {
-                    tally.add(own)
-                }
+                if index >= width, let own = await group.next() { tally.add(own) }
                 group.addTask { await Self.tally(ofSeed: seed) }
             }
             for await own in group { tally.add(own) }
