@@ -9,12 +9,14 @@ import Testing
     private struct Broken: Error {}
 
     /// Responds from another thread. `/echo` reads the body, and the other paths leave it unread.
-    private struct Service: HTTPService {
+    struct Service: HTTPService {
         var idleTimeout: Duration = .seconds(3600)
+        var headLimits: (bytes: Int, fields: Int)?
 
         var options: HTTPServiceOptions {
             var options = HTTPServiceOptions(idleTimeout: idleTimeout)
             options.isOnlyService = true
+            options.headLimits = headLimits
             return options
         }
 
@@ -40,7 +42,8 @@ import Testing
                 text = exchange.request.authority ?? ""
             } else if target == "/echo" {
                 let body = await withCheckedContinuation { continuation in
-                    exchange.receiveBody(bytesMax: 300_000, isAwaited: false, within: nil) {
+                    let isAwaited: Bool = exchange.request.headers.contains(.expect)
+                    exchange.receiveBody(bytesMax: 300_000, isAwaited: isAwaited, within: nil) {
                         continuation.resume(returning: $0)
                     }
                 }
@@ -52,7 +55,8 @@ import Testing
             var headers = MessageHeaders()
             headers[MessageHeaders.Name("x-note")!] = " a\r\nx-added: b "
             return ServerResponse(
-                status: 200, headers: headers, body: .bytes(ByteBuffer(string: "<\(text)>")))
+                status: ["/204": 204, "/304": 304][target] ?? 200, headers: headers,
+                body: .bytes(ByteBuffer(string: "<\(text)>")))
         }
     }
 
@@ -62,15 +66,17 @@ import Testing
     }
 
     private func exchange(pieces: [[UInt8]]) async throws -> String {
-        try await TestServer.with([:], service: Service()) { test in
-            let raw = try await RawTCPClient.connect(to: test)
-            for piece in pieces { await raw.send(piece) }
-            try? await raw.channel.close(mode: .output).get()
-            return await raw.untilClosed
-        }
+        try await TestServer.with([:], service: Service()) { try await exchange(pieces, with: $0) }
     }
 
-    private func bodies(_ text: String) -> [String] {
+    func exchange(_ pieces: [[UInt8]], with test: TestServer) async throws -> String {
+        let raw = try await RawTCPClient.connect(to: test)
+        for piece in pieces { await raw.send(piece) }
+        try? await raw.channel.close(mode: .output).get()
+        return await raw.untilClosed
+    }
+
+    func bodies(_ text: String) -> [String] {
         text.split(separator: "<").dropFirst().map { String($0.prefix { $0 != ">" }) }
     }
 
@@ -93,32 +99,6 @@ import Testing
             [0] + (0..<40).map { _ in Int.random(in: bytes.indices, using: &random) }.sorted()
         let pieces = zip(cuts, cuts.dropFirst() + [bytes.count]).map { Array(bytes[$0..<$1]) }
         #expect(bodies(try await exchange(pieces: pieces)) == expected)
-    }
-
-    /// A second request follows each, and must be served exactly if the first one's end is certain.
-    @Test(
-        arguments: [
-            ("content-length: 3\r\n\r\nabc\r\n", ["3", "/next"]),
-            (
-                "transfer-encoding: chunked\r\n\r\n3;a=b\r\nabc\r\n0\r\nA: b\r\n\r\n",
-                ["3", "/next"]
-            ),
-            ("transfer-encoding: chunked\r\n\r\n0\r\n\r\n", ["0", "/next"]),
-            ("connection: TE, Close\r\ncontent-length: 3\r\n\r\nabc", ["3"]),
-            ("transfer-encoding: chunked\r\ncontent-length: 3\r\n\r\n0\r\n\r\n", []),
-            ("content-length: 3\r\ncontent-length: 1\r\n\r\nabc", []),
-            ("content-length: -1\r\n\r\n", []), ("content-length: 1, 1\r\n\r\na", []),
-            ("content-length : 3\r\n\r\nabc", []), ("transfer-encoding: gzip\r\n\r\n", []),
-            ("transfer-encoding: chunked\r\n\r\n2\r\nabc\r\n0\r\n\r\n", []),
-            ("transfer-encoding: chunked\r\n\r\nfffffffffffffffff\r\n", []),
-        ] as [(String, [String])])
-    func framingIsTheSameWholeAndByteByByte(rest: String, served: [String]) async throws {
-        let bytes = Array("POST /echo HTTP/1.1\r\n\(rest)GET /next HTTP/1.1\r\n\r\n".utf8)
-        for pieces in [[bytes], bytes.map { [$0] }] {
-            // A body that fails gives the name of its error.
-            let found: [String] = bodies(try await exchange(pieces: pieces))
-            #expect(found.filter { $0.first?.isLetter != true } == served)
-        }
     }
 
     @Test func aBodyThatIsCutShortIsNotDelivered() async throws {
