@@ -1,69 +1,185 @@
 import AccessModel
 import FHIRDatabase
 import FHIRSearch
-import FHIRServer
 import HTTPTypes
 import JSON
 import Primitives
+import RPC
 import RecordModel
 import RecordStore
 import Synchronization
 import Testing
 
+@testable import FHIRServer
+
 /// Sends the same seeded requests to two servers, of which one can take no fast path through stored text
 /// (docs/decisions/0056-one-pass-requests.md). Responses, audit events and stored records must be equal.
 @Suite struct FastPathTests {
-    @Test(arguments: 1...3 as ClosedRange<UInt64>)
-    func fastPathsChangeNoResponseAuditEventOrRecord(seed: UInt64) async throws {
-        let fast: Transcript = try await Self.run(seed, isFast: true)
-        let general: Transcript = try await Self.run(seed, isFast: false)
-        for (one, other) in zip(fast.lines, general.lines) { try #require(one == other) }
-        #expect(fast.lines.count == general.lines.count)
+    /// With separate bases, the other services get the patient's facts from PDS's base.
+    @Test(arguments: [(1, .shared), (2, .shared), (3, .separate)] as [(UInt64, ServiceLayout)])
+    func fastPathsChangeNoResponseAuditEventOrRecord(seed: UInt64, layout: ServiceLayout)
+        async throws
+    {
+        let fast: Transcript = try await Self.run(seed, layout, isFast: true)
+        let general: Transcript = try await Self.run(seed, layout, isFast: false)
+        #expect(fast.differences(from: general) == [:])
         // Servers that refused everything would agree too.
-        for kind in Visit.kinds { #expect(fast.succeeded.contains(kind), "\(kind)") }
+        for kind in FastPathVisit.kinds { #expect(fast.succeeded.contains(kind), "\(kind)") }
         #expect(fast.statuses.isSuperset(of: [200, 201, 403, 404]), "\(fast.statuses)")
         #expect(fast.statuses.allSatisfy { $0 < 500 }, "\(fast.statuses)")
+
+        // So would two servers that took the same paths.
+        #expect(fast.splicedViews > 0 && general.splicedViews == 0)
+        #expect(fast.sendsStoredText && !general.sendsStoredText)
+        // The record policy needs no view of the base for text that it can check.
+        #expect(fast.viewsForReads < general.viewsForReads)
+        // Nor does the keeper of exceptions for an ordinary prescription.
+        #expect(fast.viewsForExceptions < general.viewsForExceptions)
     }
 
-    private static func run(_ seed: UInt64, isFast: Bool) async throws -> Transcript {
+    @Test func theComparisonFindsAPlantedDifferenceAndNoOther() async throws {
+        let general: Transcript = try await Self.run(1, .shared, isFast: false, rounds: 1)
+        for part in Transcript.Part.allCases {
+            let fast: Transcript = try await Self.run(
+                1, .shared, isFast: true, rounds: 1, planting: part)
+            #expect(Array(fast.differences(from: general).keys) == [part])
+        }
+    }
+
+    private static func run(
+        _ seed: UInt64, _ layout: ServiceLayout, isFast: Bool, rounds: Int = 8,
+        planting planted: Transcript.Part? = nil
+    ) async throws -> Transcript {
         let result = Mutex(Transcript())
+        let spliced = WatchedFacade.Count()
+        func watch(_ settings: inout FHIRServerSettings) {
+            settings.facades = settings.facades.map { WatchedFacade(inner: $0, spliced: spliced) }
+        }
         try await TestRecordService.$avoidsFastPaths.withValue(!isFast) {
-            try await withServices(.shared) { admin, gatekeeper, bases in
+            try await withServices(layout, watch) { admin, gatekeeper, bases in
                 gatekeeper.state.withLock { $0.audits = true }
-                var visit = Visit(admin: admin, chance: SeededGenerator(seed: seed))
+                let stores: [TestRecordService] =
+                    [admin.service] + (layout == .shared ? [] : bases.stores)
+                func views() -> Int { stores.reduce(0) { $0 + $1.views } }
+                var visit = FastPathVisit(admin: admin, seed: seed)
                 var transcript = Transcript()
-                for number in Visit.numbers.dropLast() { try await visit.eps.register(number) }
-                for round in 0..<8 {
-                    for kind in Visit.kinds {
-                        let reply: FHIRReply = try await visit.send(kind, round: round)
-                        transcript.add(
-                            kind, reply,
-                            gatekeeper.state.withLock { state in
-                                defer { state.events = [] }
-                                return state.events
-                            })
-                    }
-                    try await bases.settleExceptions(admin)
+                for number in FastPathVisit.numbers.dropLast() {
+                    try await visit.eps.register(number)
                 }
-                try transcript.add(resourcesOf: admin.service.reader(), areCompact: isFast)
+                for round in 0..<rounds {
+                    for kind in FastPathVisit.kinds {
+                        let before: Int = views()
+                        var reply: FHIRReply = try await visit.send(kind, round: round)
+                        if kind == .readOther { transcript.viewsForReads += views() - before }
+                        var events: [FHIRAuditEvent] = gatekeeper.state.withLock { state in
+                            defer { state.events = [] }
+                            return state.events
+                        }
+                        if kind == .retrieve { plant(planted, in: &reply, &events) }
+                        transcript.add(kind, reply, events)
+                    }
+                    let before: Int = views()
+                    try await bases.settleExceptions(admin)
+                    transcript.viewsForExceptions += views() - before
+                }
+                try await admin.store("Basic/b 'created':'2020-01-0\(planted == .record ? 2 : 1)'")
+                for store in stores { try transcript.add(resourcesOf: store.reader(), isFast) }
+                transcript.sendsStoredText = try await sendsStoredText(admin.service)
+                transcript.splicedViews = spliced.value.load(ordering: .relaxed)
                 result.withLock { $0 = transcript }
             }
         }
         return result.withLock { $0 }
     }
+
+    /// Changes one digit of a response, or drops the patient from the use of a record in an audit event.
+    private static func plant(
+        _ part: Transcript.Part?, in reply: inout FHIRReply, _ events: inout [FHIRAuditEvent]
+    ) {
+        let number: String = FastPathVisit.numbers[0]
+        if part == .response, let found = reply.text.firstRange(of: Bytes(number.utf8)) {
+            reply.text[found.lowerBound] ^= 1
+        } else if part == .auditEvent, !events.isEmpty {
+            events[0].uses[Bytes("Patient/\(number)".utf8)]?.patients = []
+        }
+    }
+
+    /// A response does not show this, so it asks the layer below HTTP.
+    private static func sendsStoredText(_ records: TestRecordService) async throws -> Bool {
+        var request = FHIRRequest(method: .get, route: .instance("Basic", id: "b"), base: "")
+        let head = RequestHead(ServerRequest(method: "GET", target: "/", authority: nil))
+        request.takesStoredText = ResponseEncoder(head).takesStoredText(request)
+        let service = FHIRService(
+            records: records, settings: FHIRServerSettings(), newID: randomResourceID)
+        return try await service.perform(request).text != nil
+    }
+}
+
+/// Counts the responses that a facade gives as text, without a tree.
+private struct WatchedFacade: FHIRFacade {
+    final class Count: Sendable {
+        let value = Atomic<Int>(0)
+    }
+
+    let inner: any FHIRFacade
+    let spliced: Count
+
+    var mount: String { inner.mount }
+    var base: String { inner.base }
+    var service: RecordOwner { inner.service }
+    var contentType: String { inner.contentType }
+    var openAPI: JSONValue { inner.openAPI }
+
+    func response(for error: any Error) -> FacadeResponse { inner.response(for: error) }
+
+    func operation(for request: FacadeRequest) throws -> FacadeOperation {
+        var operation: FacadeOperation = try inner.operation(for: request)
+        operation.prepare = { [prepare = operation.prepare] in
+            let handler: FacadeOperation.Handler = try prepare()
+            return { store, body in
+                let response: FacadeResponse = try await handler(store, body)
+                if request.path.first == "Patient",
+                    Mirror(reflecting: response).descendant("content", "text") != nil
+                {
+                    spliced.value.add(1, ordering: .relaxed)
+                }
+                return response
+            }
+        }
+        return operation
+    }
 }
 
 private struct Transcript: Sendable {
-    var lines: [String] = []
-    var statuses: Set<Int> = []
-    var succeeded: Set<Visit.Kind> = []
+    enum Part: CaseIterable { case response, auditEvent, record }
 
-    mutating func add(_ kind: Visit.Kind, _ reply: FHIRReply, _ events: [FHIRAuditEvent]) {
+    private var lines: [Part: [String]] = [:]
+    var statuses: Set<Int> = []
+    var succeeded: Set<FastPathVisit.Kind> = []
+    var splicedViews: Int = 0
+    var sendsStoredText: Bool = false
+    var viewsForReads: Int = 0
+    var viewsForExceptions: Int = 0
+
+    /// The first lines of each part that differ.
+    func differences(from other: Transcript) -> [Part: [String]] {
+        var found: [Part: [String]] = [:]
+        for part in Part.allCases {
+            let (own, others) = (lines[part, default: []], other.lines[part, default: []])
+            found[part] = zip(own + ["the end"], others + ["the end"]).first(where: !=).map {
+                [$0.0, $0.1]
+            }
+        }
+        return found
+    }
+
+    mutating func add(_ kind: FastPathVisit.Kind, _ reply: FHIRReply, _ events: [FHIRAuditEvent]) {
         statuses.insert(reply.status)
         if reply.status < 300 { succeeded.insert(kind) }
         let headers: [String] = reply.headers.filter { $0.name != .date }.map(\.description)
             .sorted()
-        lines.append(Self.masked("\(kind) \(reply.status) \(headers)".utf8 + reply.text))
+        lines[.response, default: []].append(
+            Self.masked("\(kind) \(reply.status) \(headers)".utf8 + reply.text))
         for var event in events {
             let uses: [String] = event.uses.map { key, use in
                 var bare: RecordUse = use
@@ -72,12 +188,13 @@ private struct Transcript: Sendable {
             }
             let resources: [String] = event.resources.map { Self.masked(Bytes($0.utf8)) }
             (event.uses, event.resources) = ([:], [])
-            lines.append("\(kind) \(event) \(resources.sorted()) \(uses.sorted())")
+            lines[.auditEvent, default: []].append(
+                "\(kind) \(event) \(resources.sorted()) \(uses.sorted())")
         }
     }
 
     /// It also compares the entry that each write has sent with the one that the stored text gives.
-    mutating func add(resourcesOf reader: RecordReader, areCompact: Bool) throws {
+    mutating func add(resourcesOf reader: RecordReader, _ areCompact: Bool) throws {
         let definition = try #require(
             IndexDefinition(decoding: try reader.derivedDefinition() ?? []))
         var stored: [String] = []
@@ -95,7 +212,7 @@ private struct Transcript: Sendable {
                     record.key + " \(record.modRevision) \(record.terms) ".utf8 + tree.serialized())
             )
         }
-        lines += stored.sorted()
+        lines[.record, default: []] += stored.sorted()
     }
 
     /// Without the words that a server draws or reads from its clock: UUIDs, ids of PDS's list items, hashes and times.
@@ -114,95 +231,5 @@ private struct Transcript: Sendable {
             word = []
         }
         return String(decoding: result, as: UTF8.self)
-    }
-}
-
-/// Draws the requests.
-private struct Visit {
-    enum Kind: CaseIterable {
-        case register, observe, read, readOther, search, retrieve, trace, update, order, release,
-            track, exceptions
-    }
-
-    static let kinds: [Kind] = Kind.allCases
-    /// The last is never registered.
-    static let numbers: [String] = [
-        "9991000003", "9990000018", "9990000026", "9990000034", "9990000042",
-    ]
-    private static let pds: String = FHIRClient.origin + "/personal-demographics/FHIR/R4/Patient"
-    private static let details: [String] = [
-        "", ",'meta/security':[{'code':'R'}]", ",'meta/security':[{'code':'V'}]",
-        ",'deceasedBoolean':true",
-        ",'name/0/family':'Ó Dálaigh'", ",'maritalStatus':{'text':'m'},'telecom':null",
-        ",'identifier':[{'system':'https://fhir.nhs.uk/Id/nhs-number','value':'9990000042'}]",
-        ",'contact/0/organization':{'reference':'Patient/9991000003'}",
-        ",'link':[{'type':'replaced-by','other':{'reference':'Patient/9991000003'}}]",
-    ]
-    private static let observations: [String] = [
-        "", ",'meta':{'security':[{'code':'R'}]}", ",'meta':{'tag':[{'code':'security'}]}",
-        ",'contained':[{'resourceType':'Patient','id':'c','meta':{'security':[{'code':'R'}]},'address':[{'city':'Leeds'}]}]",
-    ]
-
-    let admin: FHIRClient
-    var chance: SeededGenerator
-    var eps: PrescriptionClient { PrescriptionClient(admin: admin) }
-
-    private mutating func any<Element>(_ elements: [Element]) -> Element {
-        elements[Int.random(in: elements.indices, using: &chance)]
-    }
-
-    /// The first round has an ordinary patient and an administrator, so that each kind succeeds once.
-    mutating func send(_ kind: Kind, round: Int) async throws -> FHIRReply {
-        let number: String = round == 0 ? Self.numbers[0] : any(Self.numbers)
-        let callers: [FHIRClient] = [
-            admin, admin, admin.with("system/*.rs spine/restricted"), admin.with("system/Basic.rs"),
-            admin.with("patient/*.rs", patient: any(Self.numbers)),
-        ]
-        let caller: FHIRClient = round == 0 ? admin : any(callers)
-        let worker: FHIRClient = admin.with("spine/pds.worker")
-        let id: String =
-            "00000000-0000-4000-8000-\(Int.random(in: 100_000_000_000...999_999_999_999, using: &chance))"
-        var headers: [String: String] = ["X-Request-ID": id]
-        switch kind {
-        case .register:
-            let other: String = any(Array(Self.numbers[1...3]))
-            let version: String? = try await admin.get("Patient/\(other)").etag
-            let body = try PrescriptionClient.record(
-                other, at: "FA001", round == 0 ? "" : any(Self.details))
-            return try await admin.send(
-                .put, "Patient/\(other)", version.map { ["If-Match": $0] } ?? [:], bytes: body)
-        case .observe:
-            let text: String = observationText(
-                "o\(round)", of: number, round == 0 ? "" : any(Self.observations))
-            return try await admin.run("PUT Observation/o\(round) \(text)")
-        case .read:
-            return try await (round == 1 ? callers[3] : caller).get(
-                "Patient/\(round == 2 ? Self.numbers[4] : number)")
-        case .readOther:
-            return try await caller.get("Observation/o\(round == 3 ? 9 : any(Array(0...round)))")
-        case .search:
-            return try await caller.get(
-                any([
-                    "Patient?family=okafor",
-                    "Observation?patient=\(number)&_include=Observation:patient",
-                    "Patient/\(number)/_history",
-                ]))
-        case .retrieve: return try await worker.get("\(Self.pds)/\(number)", headers)
-        case .trace:
-            return try await worker.get("\(Self.pds)?family=Okafor&birthdate=eq1930-01-01", headers)
-        case .update:
-            headers["If-Match"] = try await admin.get("Patient/\(number)").etag
-            headers["Content-Type"] = "application/json-patch+json"
-            let patch = try RuleRequest(["patch replace /gender '\(any(["male", "female"]))'"], [:])
-            return try await worker.send(
-                .patch, "\(Self.pds)/\(number)", headers, bytes: patch.body)
-        case .order: return try await eps.send("nominated", round, for: number, requestID: id)
-        case .release: return try await eps.send("release", any(Array(0...round)), requestID: id)
-        case .track:
-            return try await eps.admin.with("spine/eps.tracker").get(
-                "\(FHIRClient.origin)/clinical-prescription-tracker/RequestGroup?nhsNumber=\(number)",
-                headers)
-        case .exceptions: return try await eps.exceptionPage("Y99999")
-        }
     }
 }

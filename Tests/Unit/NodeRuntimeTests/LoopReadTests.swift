@@ -1,12 +1,16 @@
+import struct Foundation.Data
 import NIOCore
 import NIOPosix
 import Primitives
+import RPC
 import RecordModel
 import RecordStore
 import RocksDBEngine
 import StorageEngine
 import StoreAPI
+import SwiftProtobuf
 import Testing
+import WireProtocol
 
 @testable import NodeRuntime
 
@@ -105,6 +109,80 @@ import Testing
             }
             #expect(places == [true, false])
         }
+    }
+
+    /// A get is tried on the event loop, and etcd's has an encoder of its own. A transaction's range has neither.
+    @Test func aGetGivesWhatATransactionGives() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let running: TestCluster.Running = try #require(cluster.running["n1"])
+            let client: RPCClient = running.server.makeLocalClient()
+            let metrics: NodeMetrics = running.node.context.metrics
+            var random = SeededGenerator(seed: 1)
+            func any(_ numbers: Int...) -> Int { numbers.randomElement(using: &random) ?? 0 }
+            var outcomes: Set<String> = []
+            for step in 0..<200 {
+                let key = Data([UInt8(any(1, 2, 3, 4))])
+                if step % 4 == 0 {
+                    let value = Bytes(repeating: UInt8(step), count: any(0, 300, 300, 70_000))
+                    let write: RecordModel.Operation =
+                        step % 20 == 0
+                        ? .deleteRange(DeleteRangeRequest(range: .key(Bytes(key))))
+                        : .put(PutRequest(key: Bytes(key), value: value))
+                    _ = try await running.node.proposer.submit(.operation(write), to: .default)
+                        .get()
+                }
+                var range = Etcdserverpb_RangeRequest()
+                range.key = key
+                range.revision = Int64(any(0, 0, 0, 1 + step / 8, 1_000))
+                range.limit = Int64(any(0, 1))
+                range.serializable = any(0, 1) == 1
+                range.keysOnly = any(0, 0, 0, 1) == 1
+                range.countOnly = any(0, 0, 0, 0, 1) == 1
+                range.minModRevision = Int64(any(0, 0, 0, step / 5))
+                range.maxCreateRevision = Int64(any(0, 0, 0, step / 8))
+                outcomes.insert(try await Self.compare(range, client))
+            }
+            #expect(outcomes == ["found", "none", "refused"])
+            #expect(metrics.readsOnLoop.value > 100 && metrics.readsMovedToPool.value > 40)
+            await client.close()
+        }
+    }
+
+    private static func compare(_ range: Etcdserverpb_RangeRequest, _ client: RPCClient)
+        async throws -> String
+    {
+        var txn = Etcdserverpb_TxnRequest()
+        txn.success = [.with { $0.requestRange = range }]
+        var get = Spine_V1_GetRequest()
+        (get.key, get.revision, get.serializable) = (range.key, range.revision, range.serializable)
+        let general: Etcdserverpb_TxnResponse
+        do {
+            general = try await ScanTests.answer(to: txn, MethodPath.KV.txn, client)
+        } catch let expected as RPCClientError {
+            let requests: [String: any Message] = [
+                MethodPath.KV.range: range, MethodPath.Records.get: get,
+            ]
+            for (path, request) in requests {
+                let found = await #expect(throws: RPCClientError.self) {
+                    try await client.unary(
+                        path, ByteBuffer(bytes: request.serializedBytes() as Bytes))
+                }
+                #expect(found.map { "\($0)" } == "\(expected)")
+            }
+            return "refused"
+        }
+        var expected: Etcdserverpb_RangeResponse = try #require(general.responses.first)
+            .responseRange
+        expected.header = general.header
+        let found: Etcdserverpb_RangeResponse = try await ScanTests.answer(
+            to: range, MethodPath.KV.range, client)
+        #expect(found == expected, "\(range)")
+        guard let stored = expected.kvs.first else { return "none" }
+        let own: Spine_V1_GetResponse = try await ScanTests.answer(
+            to: get, MethodPath.Records.get, client)
+        #expect(own.record.modRevision == stored.modRevision)
+        #expect(range.keysOnly || own.record.value == stored.value)
+        return "found"
     }
 
     @Test func aFollowerReadsOnTheLoop() async throws {

@@ -154,7 +154,7 @@ import WireProtocol
         }
     }
 
-    private static func answer<Response: SwiftProtobuf.Message>(
+    static func answer<Response: SwiftProtobuf.Message>(
         to request: some SwiftProtobuf.Message, _ path: String, _ client: RPCClient
     ) async throws -> Response {
         let bytes: [UInt8] = try request.serializedBytes()
