@@ -12,10 +12,6 @@ from lib import backups, processes
 KEYS = [b"a/1", b"g/1", b"p/1", b"z/1"]
 
 
-def at_level_three(site):
-    return site
-
-
 def wait_count(site, name, count):
     def is_reached():
         row = site.json("keyspace", "show", name)
@@ -49,7 +45,7 @@ def boundaries(site, name):
 
 @pytest.fixture(scope="module")
 def site(module_sites):
-    site = at_level_three(module_sites())
+    site = module_sites()
     site.ok("keyspace", "create", "fixed", "--sharded")
     return site
 
@@ -177,7 +173,7 @@ def test_counts_change_under_backups_and_restores_have_the_count_of_their_time(s
 def test_five_replicas_shrink_to_the_running_ones(sites):
     site = sites()
     site.wait_serving([site.add_storage(zone) for zone in ("z1", "z2")])
-    at_level_three(site).ok("zones", "require", 2)
+    site.ok("zones", "require", 2)
     site.ok("keyspace", "create", "scripts", "--replicas", 1)
     write(site, "scripts", "kept")
     set_count(site, ["scripts"], 5)
@@ -196,7 +192,7 @@ def test_five_replicas_shrink_to_the_running_ones(sites):
 
 @pytest.mark.full
 def test_a_mirror_continues_through_changes_of_both_counts(sites):
-    source, target = at_level_three(sites()), at_level_three(sites())
+    source, target = sites(), sites()
     words = ["--from", ",".join(source.endpoints), "--keyspace", "scripts"]
     source.ok("keyspace", "create", "scripts")
     target.ok("keyspace", "create", "scripts", "--replicas", 1)

@@ -135,7 +135,6 @@ class EPS:
 
 
 def ready(cluster, token=None):
-    """A new cluster serves before its level has risen to 3."""
     for node in cluster.nodes:
         eps = EPS(node, token)
         processes.wait_until("EPS", lambda eps=eps: eps.search(nhsNumber="9990000018").status == 200, 60)

@@ -31,7 +31,7 @@ def days_ago(days):
     return (datetime.now(UTC) - timedelta(days)).strftime("%Y%m%d")
 
 
-def at_level_four(cluster):
+def indexed(cluster):
     harness.wait_indexed(cluster)
     return cluster
 
@@ -44,7 +44,7 @@ def load_all(directory):
 
 @pytest.fixture(scope="module", params=LONG_BASES)
 def plain_cluster(request, module_clusters):
-    cluster = at_level_four(module_clusters.serving(nodes=1, flags=["--ods-base", request.param])).use_base(request.param)
+    cluster = indexed(module_clusters.serving(nodes=1, flags=["--ods-base", request.param])).use_base(request.param)
     cluster.nodes[0].base = "fhir"
     return cluster
 
@@ -254,7 +254,7 @@ def test_rights_and_the_access_report(clusters, folder):
     cluster.enable_access_control({"guardian": ["auditor"]}, limits=False, two_person=False)
     node, prescriber = cluster.nodes[0], cluster.fhir_token("spine/eps.prescriber:Y99999")
     administrator, name = Directory(node, cluster.fhir_token()), PRACTICES[0][1]
-    eventually("level 4", lambda: administrator.load(PRACTICES, complete=True).status == 200)
+    eventually("the first load", lambda: administrator.load(PRACTICES, complete=True).status == 200)
     for scope in ("system/Organization.cruds", "user/*.cruds"):
         Directory(node, cluster.fhir_token(scope)).load(PHARMACIES).error(403, naming="system/*.cud")
     Directory(node).get("Organization/Y99999").error(401)
@@ -283,7 +283,7 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
     named = f"Y99999 ({PRACTICES[0][1]})"
     assert named in table and "$ods/head/epraccur" in table and named in (folder / "impact/all.csv").read_text()
 
-    target = at_level_four(clusters.serving(nodes=1))
+    target = indexed(clusters.serving(nodes=1))
     restored = Directory(target.nodes[0])
     spinectl.ok("backup", "restore", *archive[1:], *backups.endpoints(target), "--to-time", start)
     eventually("the restored directory", lambda: restored.name("Y99999") == PRACTICES[0][1])
@@ -303,7 +303,7 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
 
 @pytest.mark.full
 def test_other_members_follow_and_outlive_the_directory(clusters):
-    cluster = at_level_four(clusters.serving(nodes=3, flags=["--ods-base", "fhir-ods"]))
+    cluster = indexed(clusters.serving(nodes=3, flags=["--ods-base", "fhir-ods"]))
     assert order(cluster.nodes[0], "FA999") == "warned", "the base does not exist"
     cluster.ok("keyspace", "create", "fhir-ods", "--replicas", 1)
     holder = cluster.leader("fhir-ods")
@@ -320,7 +320,7 @@ def test_other_members_follow_and_outlive_the_directory(clusters):
 
 
 def test_a_member_that_has_never_read_the_directory_says_so(clusters):
-    cluster = at_level_four(clusters.serving(nodes=1, flags=["--ods-base", "fhir-ods"]))
+    cluster = indexed(clusters.serving(nodes=1, flags=["--ods-base", "fhir-ods"]))
     node, patient = cluster.nodes[0], p.patient(generalPractitioner=[p.practice("A22222")])
     for response in (EPS(node).send(eps_client.new(nominated="FA999").order()), FHIR(node).request("PUT", f"Patient/{patient['id']}", patient)):
         assert response.status < 300 and response.headers.get("warning", "").count("ODS codes were not checked") == 1, response
@@ -331,7 +331,7 @@ def test_a_member_that_has_never_read_the_directory_says_so(clusters):
 
 @pytest.mark.full
 def test_a_damaged_list_refuses_nothing_and_an_import_repairs_it(clusters):
-    cluster = at_level_four(clusters.serving(nodes=1))
+    cluster = indexed(clusters.serving(nodes=1))
     directory = load_all(Directory(cluster.nodes[0]))
     cluster.ok("put", "$ods/head/edispensary", "{}", "--keyspace", "fhir")
     assert order(cluster.nodes[0], "FA999") == "warned"

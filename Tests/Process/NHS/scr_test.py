@@ -35,7 +35,6 @@ def conforming_responses():
 
 
 def wait_ready(cluster):
-    """Also for cluster level 3."""
     harness.wait_indexed(cluster)
     for node in cluster.nodes:
         processes.wait_until("the SCR", lambda node=node: SCR(node).latest(p.number()).status == 200, 60, 0.1)

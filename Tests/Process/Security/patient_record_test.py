@@ -74,7 +74,7 @@ def test_a_reference_by_any_nodes_url_is_found_at_every_node(site, base):
     with check(f"/{base}: a reference by any node's URL, written at any node, is found at every node"):
         for writer in range(3):
             for named in range(3):
-                # The nodes learn each other's URLs a moment after the cluster level has risen.
+                # The nodes learn each other's URLs a moment after they start.
                 processes.wait_until("a relative reference", lambda writer=writer, named=named, base=base: site.put(
                     f"Flag/f{writer}{named}", writer, base, **flag(f"{site.url(named, base)}/Patient/ada"),
                 )["subject"] == {"reference": "Patient/ada"}, SECONDS, pause=0.2)

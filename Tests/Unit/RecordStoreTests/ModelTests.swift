@@ -16,8 +16,8 @@ import Testing
         var chance = ChanceGenerator(seed: seed)
         var model = Model()
         model.compactsHistory = !keyspace.retainsAllVersions
-        // One seed keeps to the commands of cluster level 1.
-        let isLevelTwo = seed == 12
+        // One seed also has expunges and actors.
+        let hasExpunges = seed == 12
         let shard = try Shard(keyspace, counting: CountTests.small())
         var entries: [LogEntry] = []
         while entries.count < Self.commandsPerSeed {
@@ -25,7 +25,7 @@ import Testing
             var wanted: [CommandOutcome] = []
             for _ in 0..<Int.random(in: 1...12, using: &chance.random) {
                 var body = chance.body(model.revision)
-                if isLevelTwo {
+                if hasExpunges {
                     if chance.chance(15) { body = .expunge(key: chance.key()) }
                     model.actor = chance.pick([nil, "ann", "Zoë of the pharmacy"])
                 }

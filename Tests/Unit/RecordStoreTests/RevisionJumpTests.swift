@@ -5,7 +5,7 @@ import Testing
 
 @testable import RecordStore
 
-/// The restore of cluster level 2: the jump, the skipped range, and the rollback.
+/// A restore's jump in revisions, the skipped range, and the rollback.
 @Suite struct RevisionJumpTests {
     /// A time in 2026, in microseconds.
     private static let now: UInt64 = 1_790_000_000_000_000

@@ -144,7 +144,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [nil, "root"]) func itsEntriesNeedLevel4(actor: String?) throws {
+    @Test(arguments: [nil, "root"]) func itsEntriesHaveSemanticsLevel4(actor: String?) throws {
         let adopt = try stage(Self.packed(rows), on: try replica()).1
         for body in [.restore(.stage(restoreID: "r")), adopt] {
             let id = ProposalID(node: NodeID(1), incarnation: 1, sequence: 1)

@@ -106,7 +106,7 @@ import Testing
         #expect(throws: RecordReadFailure.self) { try shard.records() }
     }
 
-    @Test func indexingARestoreNeedsLevel3() throws {
+    @Test func indexingARestoreHasSemanticsLevel3() throws {
         let command = Command(
             id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1),
             body: .restore(
