@@ -1,8 +1,4 @@
-import NIOCore
-import OutgoingHTTP
 @_exported import SpineClient
-import Synchronization
-import Tracing
 import TransportSecurity
 
 /// A client of one FHIR base of a Spine record store, and of the NHS APIs beside it. Share one between tasks.
@@ -30,16 +26,7 @@ public final class FHIRClient: Sendable {
         public init() {}
     }
 
-    /// A page has at most 16 MiB of matches and 32 MiB of included resources.
-    static let responseBytesMax = 128 << 20
-
-    let bases: [BaseURL]
-    let timeout: Duration
-    let http: OutgoingClient
-    let tokens: TokenCache?
-    /// The index of the endpoint at which the next call begins.
-    let preferred = Atomic<Int>(0)
-    let isClosed = Atomic(false)
+    let transport: Transport
 
     /// Reads the TLS files, but connects only when it is first used.
     ///
@@ -59,20 +46,14 @@ public final class FHIRClient: Sendable {
                 throw .invalid(error.message)
             }
         }
-        tokens = try settings.authentication.map { method throws(FHIRError) in
-            try TokenCache(method, settings)
+        let tokens: Transport.Tokens? = try settings.authentication.map {
+            method throws(FHIRError) in .cached(try TokenCache(method, settings))
         }
-        (self.bases, timeout) = (bases, settings.timeout)
-        // Shorter than an attempt's time, so that a write to a silent host is known not to have been sent.
-        http = .toCluster(
-            security: security,
-            connectTimeout: min(.seconds(5), settings.timeout / (bases.count + 1)))
+        transport = Transport(
+            bases: bases, security: security, tokens: tokens,
+            limit: RetryLimit(timeout: settings.timeout))
     }
 
     /// Ends the calls in flight and closes the connections. Releasing the client does the same.
-    public func close() async {
-        isClosed.store(true, ordering: .relaxed)
-        http.shutDown()
-        await tokens?.close()
-    }
+    public func close() async { await transport.close() }
 }

@@ -50,6 +50,9 @@ public struct FHIRError: Error, Sendable, CustomStringConvertible {
     /// The message and the endpoint.
     public var description: String { message + (endpoint.map { " (\($0))" } ?? "") }
 
+    /// The commands name the endpoint first.
+    package var afterEndpoint: String { (endpoint.map { "\($0): " } ?? "") + message }
+
     static func invalid(_ message: String) -> FHIRError { FHIRError(.invalidArgument, message) }
 
     static func missing(_ element: String) -> FHIRError {

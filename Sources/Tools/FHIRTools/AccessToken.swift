@@ -10,8 +10,8 @@ package enum AccessToken: Sendable {
 
     private static let bytesMax = 64 << 10
 
-    /// The value of the `Authorization` header. Errors never quote the token.
-    func header() throws -> String {
+    /// Errors never quote the token.
+    func value() throws -> String {
         let (origin, text): (String, String) =
             switch self {
             case .file(let path): (path, try Self.read(path))
@@ -22,17 +22,17 @@ package enum AccessToken: Sendable {
         guard words.count == 1, text.utf8.count <= Self.bytesMax,
             words[0].allSatisfy({ (0x21...0x7E).contains($0) && !"{\"".utf8.contains($0) })
         else { throw ToolError("\(origin) must hold one access token and nothing else") }
-        return "Bearer " + String(decoding: words[0], as: UTF8.self)
+        return String(decoding: words[0], as: UTF8.self)
     }
 
     /// A pipe, as from `--token-file <(command)`, can be read only once, so its token is kept.
     func checked() throws -> AccessToken {
-        let header = try header()
+        let value: String = try value()
         guard case .file(let path) = self,
             (try? URL(filePath: path).resolvingSymlinksInPath().resourceValues(forKeys: [
                 .isRegularFileKey
             ]))?.isRegularFile == true
-        else { return .text(header) }
+        else { return .text(value) }
         return self
     }
 

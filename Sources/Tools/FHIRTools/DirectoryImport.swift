@@ -88,7 +88,7 @@ extension Servers {
     private func callDirectory<Value: Decodable>(
         _ method: HTTPMethod, body: [UInt8], _ type: Value.Type
     ) throws -> Value {
-        let response = try FHIRClient(beside("/organisation-data-terminology-api/lists")).send(
+        let response = try beside("/organisation-data-terminology-api/lists").send(
             method, "", body: body)
         guard response.isSuccess,
             let value = try? JSONDecoder().decode(type, from: Data(response.body))

@@ -26,7 +26,7 @@ package struct Exporter {
     /// A failure that resuming would only repeat.
     private struct Abandoned: Error { var cause: String }
 
-    private let client: FHIRClient
+    private let client: Servers
     private let directory: String
     private let progress: (String) -> Void
     private let warn: (String) -> Void
@@ -35,7 +35,7 @@ package struct Exporter {
         servers: Servers, directory: String, progress: @escaping (String) -> Void,
         warn: @escaping (String) -> Void
     ) {
-        client = FHIRClient(servers)
+        client = servers
         self.directory = directory
         self.progress = progress
         self.warn = warn
@@ -115,7 +115,7 @@ package struct Exporter {
         guard response.status == 202, let url = response.headers.first(name: "Content-Location")
         else { throw ToolError("the server did not start the export: \(response.cause)") }
         for warning in response.headers["Warning"] { warn(warning) }
-        return try client.servers.relative(url)
+        return try client.relative(url)
     }
 
     private func wait(for job: String) throws -> JSONValue {
@@ -157,7 +157,7 @@ package struct Exporter {
             var expected: Int?
             if case .number(let text)? = item["count"] { expected = Int(text) }
             let lines = try download(
-                client.servers.relative(url), as: name, lines: expected, to: target)
+                client.relative(url), as: name, lines: expected, to: target)
             return File(path: "\(directory)/\(name)", type: type, resources: lines)
         }
     }
@@ -194,12 +194,12 @@ package struct Exporter {
     }
 
     /// A new token, or another member, may get further.
-    private func failure(_ action: String, _ response: FHIRClient.Response) -> any Error {
+    private func failure(_ action: String, _ response: ServerResponse) -> any Error {
         let text = "\(action): \(response.cause)"
         return response.isGone ? Abandoned(cause: text) : ToolError(text)
     }
 }
 
-extension FHIRClient.Response {
+extension ServerResponse {
     fileprivate var isGone: Bool { status == 404 || status == 410 }
 }

@@ -1,6 +1,7 @@
 import TextFiles
 import JSON
 import NIOHTTP1
+import SpineFHIR
 import Synchronization
 import Threading
 
@@ -49,10 +50,9 @@ package final class Importer: Sendable {
 
     /// Blocks. Rejected input goes to `notify`; an error means that the import stopped early.
     package func run(_ paths: [String], encoding: TextFile.Encoding) throws {
-        let reader = FHIRClient(servers)
         var hasWarned = false
         func versions(of name: String, for origin: Origin) throws -> [JSONValue] {
-            let response = try reader.send(.GET, "\(name)/_history?_count=1000")
+            let response = try servers.send(.GET, "\(name)/_history?_count=1000")
             switch response.status {
             case 200: return (response.json?["entry"]?.array ?? []).compactMap { $0["resource"] }
             // An entry with an invalid type is rejected when it is sent.
@@ -115,9 +115,8 @@ package final class Importer: Sendable {
         let queue = ImportQueue()
         let senders = (0..<concurrency).map { _ in
             DedicatedThread(name: "import") { [self] in
-                let client = FHIRClient(servers)
                 while let group = queue.pop() {
-                    do { try send(group, pass, client) } catch { queue.failed(error) }
+                    do { try send(group, pass) } catch { queue.failed(error) }
                     queue.finished(group)
                 }
             }
@@ -148,7 +147,7 @@ package final class Importer: Sendable {
         try queue.checkFailure()
     }
 
-    private func send(_ all: [ImportUnit], _ pass: Pass, _ client: FHIRClient) throws {
+    private func send(_ all: [ImportUnit], _ pass: Pass) throws {
         let group = try deferred.withLock { deferred in
             var ready: [ImportUnit] = []
             for unit in all {
@@ -166,15 +165,15 @@ package final class Importer: Sendable {
         let isUpdate: Bool = bare != nil || first.binary != nil
         let response =
             try isUpdate
-            ? client.send(
+            ? servers.send(
                 .PUT, first.targets[0], headers: headers, body: bare ?? [],
-                chunks: first.binary?.chunks) : post(group, client)
+                chunks: first.binary?.chunks) : post(group)
         if response.isSuccess {
             let result: JSONValue? = response.json
             guard isUpdate || result?["type"] == "transaction-response" else {
                 throw ToolError("the response is not a transaction-response Bundle; check --url")
             }
-            for text in response.warnings { notify(Notice(.warning, first.origin, text)) }
+            for text in response.headers.warnings { notify(Notice(.warning, first.origin, text)) }
             ImportUnit.warnings(of: group, in: result?["entry"]?.array ?? []).forEach(notify)
             return accepted(group)
         }
@@ -186,15 +185,15 @@ package final class Importer: Sendable {
         if isUnresolved, pass == .first || pass == .retry && group.count == 1 {
             try deferred.withLock { for unit in group { try $0.append(unit) } }
         } else if group.count > 1 {
-            try send(Array(group[..<(group.count / 2)]), pass, client)
-            try send(Array(group[(group.count / 2)...]), pass, client)
+            try send(Array(group[..<(group.count / 2)]), pass)
+            try send(Array(group[(group.count / 2)...]), pass)
         } else {
             notify(Self.rejection(of: first, response))
         }
     }
 
-    private func post(_ group: [ImportUnit], _ client: FHIRClient) throws
-        -> FHIRClient.Response
+    private func post(_ group: [ImportUnit]) throws
+        -> ServerResponse
     {
         var body = Array(#"{"resourceType":"Bundle","type":"transaction","entry":["#.utf8)
         for unit in group {
@@ -203,7 +202,7 @@ package final class Importer: Sendable {
         }
         body.removeLast()
         body += "]}".utf8
-        return try client.send(.POST, "", headers: headers, body: body)
+        return try servers.send(.POST, "", headers: headers, body: body)
     }
 
     private func accepted(_ units: [ImportUnit]) {
@@ -217,7 +216,7 @@ package final class Importer: Sendable {
         issue["expression"]?.array?.first?.string?.hasPrefix("Bundle.entry[") == true
     }
 
-    private static func rejection(of unit: ImportUnit, _ response: FHIRClient.Response) -> Notice {
+    private static func rejection(of unit: ImportUnit, _ response: ServerResponse) -> Notice {
         guard !unit.isTransaction else {
             return Notice(.error, unit.origin, "the transaction was not stored: \(response.cause)")
         }

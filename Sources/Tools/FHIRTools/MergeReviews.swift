@@ -74,7 +74,7 @@ extension Servers {
     }
 
     private func parameters(_ method: HTTPMethod, _ path: String) throws -> [Parameter] {
-        let response = try FHIRClient(self).send(method, path)
+        let response = try send(method, path)
         guard response.isSuccess,
             let body = try? JSONDecoder().decode(Parameters.self, from: Data(response.body))
         else { throw ToolError(response.cause) }

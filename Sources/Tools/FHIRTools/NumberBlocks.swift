@@ -26,7 +26,7 @@ extension Servers {
             case .add(let block): (.PUT, escaped(block))
             case .retire(let block): (.DELETE, escaped(block))
             }
-        let response = try FHIRClient(beside("/personal-demographics/number-blocks")).send(
+        let response = try beside("/personal-demographics/number-blocks").send(
             method, path)
         guard response.isSuccess,
             let blocks = try? JSONDecoder().decode(

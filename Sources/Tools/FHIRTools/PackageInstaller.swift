@@ -3,6 +3,7 @@ import FHIRProfiles
 import FHIRTerminology
 import JSON
 import NIOHTTP1
+import SpineFHIR
 
 /// Stores the definitions of a package. A definition is identified by its type, canonical URL and
 /// version, not by its id.
@@ -31,11 +32,11 @@ package struct PackageInstaller {
         var isOnlyDraft: Bool = false
     }
 
-    private let client: FHIRClient
+    private let client: Servers
     private let notify: NoticeHandler
 
     package init(servers: Servers, notify: @escaping NoticeHandler) {
-        client = FHIRClient(servers)
+        client = servers
         self.notify = notify
     }
 
@@ -125,7 +126,7 @@ package struct PackageInstaller {
                 throw ToolError("the server refused to store a \(type): \(response.cause)")
             }
             if match == nil { summary.created += 1 } else { summary.updated += 1 }
-            return response.warnings
+            return response.headers.warnings
         }
         throw Rejection(cause: "its id is in use, or another client keeps changing it")
     }
@@ -144,7 +145,7 @@ package struct PackageInstaller {
             found += (page["entry"]?.array ?? []).compactMap { $0["resource"] }
                 .filter { $0[key]?.string == name }
             let link = page["link"]?.array?.first { $0["relation"] == "next" }
-            next = try link?["url"]?.string.map(client.servers.relative)
+            next = try link?["url"]?.string.map(client.relative)
         }
         return found
     }

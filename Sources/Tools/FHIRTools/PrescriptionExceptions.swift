@@ -25,7 +25,7 @@ extension Servers {
     package func exceptions(organisation: String?, kinds: [String], includesAcknowledged: Bool)
         throws -> ExceptionListing
     {
-        let client = try FHIRClient(beside(Self.exceptionsMount))
+        let client = try beside(Self.exceptionsMount)
         var list = ExceptionListing(exceptions: [], complete: true)
         var tokens: Set<String> = []
         repeat {
@@ -87,8 +87,8 @@ extension Servers {
     private func post(
         _ body: JSONValue, to path: String, at mount: String, requestID: UUID,
         type: String = "application/fhir+json"
-    ) throws -> FHIRClient.Response {
-        let response = try FHIRClient(beside(mount)).send(
+    ) throws -> ServerResponse {
+        let response = try beside(mount).send(
             .POST, path,
             headers: ["X-Request-ID": requestID.uuidString.lowercased(), "Content-Type": type],
             body: body.serialized())

@@ -1,12 +1,4 @@
 import JSON
-import NIOHTTP1
-
-extension FHIRClient.Response {
-    /// The texts of the header `Warning`.
-    var warnings: [String] {
-        headers["Warning"].map { $0.trimmingPrefix("299 - ").filter { $0 != "\"" } }
-    }
-}
 
 extension JSONValue {
     /// What the server says about an entry of a transaction that it has stored.

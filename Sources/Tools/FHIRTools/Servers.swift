@@ -19,13 +19,9 @@ package struct Servers: Sendable {
     }
 
     let side: Side
-    private(set) var bases: [Base]
-    let security: ClientSecurity?
-    /// Seconds to wait for a response, and to keep retrying a request.
-    let timeout: Double
-    /// Sent to `bases` only: the tools follow neither redirects nor links to other servers.
-    let token: AccessToken?
-    let outage: Outage
+    /// It sends the token to `bases` only: the tools follow neither redirects nor links to other servers.
+    private(set) var transport: Transport
+    var bases: [Base] { transport.bases }
 
     /// Parses a comma-separated list.
     package static func bases(_ list: String) throws -> [Base] {
@@ -39,35 +35,37 @@ package struct Servers: Sendable {
     }
 
     /// The TLS arguments are paths of PEM files, or empty.
+    ///
+    /// - Parameter timeout: seconds to wait for a response, and to keep retrying a request.
     package init(
         urls: String, timeout: Double, cacert: String, cert: String, key: String,
         token: AccessToken?, outage: Outage, side: Side = .target
     ) throws {
         self.side = side
-        bases = try Self.bases(urls)
-        self.timeout = timeout
-        self.outage = outage
-        self.token = try token?.checked()
+        let bases: [Base] = try Self.bases(urls)
+        let tokens: Transport.Tokens? = try token.map { .read(try $0.checked().value) }
         if !cacert.isEmpty || !cert.isEmpty, let plain = bases.first(where: { !$0.isSecure }) {
             throw ToolError(
                 "\(side.flagPrefix)cacert and \(side.flagPrefix)cert need https URLs, but \(side.urlFlag) has \(plain.url)"
             )
         }
-        guard bases.contains(where: \.isSecure) else {
-            security = nil
-            return
+        var security: ClientSecurity?
+        if bases.contains(where: \.isSecure) {
+            security = try ClientSecurity(
+                authorities: cacert.isEmpty ? nil : cacert,
+                certificate: cert.isEmpty ? nil : CertificateFiles(certificate: cert, key: key),
+                protocols: ["http/1.1"],
+                logger: Logger(label: "spinectl") { _ in SwiftLogNoOpLogHandler() })
         }
-        security = try ClientSecurity(
-            authorities: cacert.isEmpty ? nil : cacert,
-            certificate: cert.isEmpty ? nil : CertificateFiles(certificate: cert, key: key),
-            protocols: ["http/1.1"],
-            logger: Logger(label: "spinectl") { _ in SwiftLogNoOpLogHandler() })
+        transport = Transport(
+            bases: bases, security: security, tokens: tokens,
+            limit: RetryLimit(timeout: .seconds(timeout), outage: outage))
     }
 
     /// The same servers with another API's base.
     package func beside(_ mount: String) throws -> Servers {
         var other = self
-        other.bases = try bases.map { try Base($0.root + mount) }
+        other.transport = transport.with(bases: try bases.map { try Base($0.root + mount) })
         return other
     }
 

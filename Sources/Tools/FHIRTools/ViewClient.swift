@@ -19,11 +19,11 @@ package struct ViewClient {
 
     private static let definitionBytesMax = 1 << 20
 
-    private let client: FHIRClient
+    private let client: Servers
     private let notify: (String) -> Void
 
     package init(servers: Servers, notify: @escaping (String) -> Void) {
-        (client, self.notify) = (FHIRClient(servers), notify)
+        (client, self.notify) = (servers, notify)
     }
 
     /// - Parameter view: the name of a built-in view, or a file.

@@ -3,7 +3,6 @@ import OutgoingHTTP
 import Primitives
 
 /// The attempts of one request: which endpoint is next, whether a write may have been applied, and how long to pause.
-/// It does no I/O, so `FHIRClient` drives it from a task, and `spinectl` from the thread that streams a file.
 package struct Attempts {
     /// What may follow an attempt whose outcome is unknown.
     package enum Repetition: Sendable {
@@ -28,8 +27,10 @@ package struct Attempts {
 
         package var error: FHIRError
         package var kind: Kind
-        var mayBeApplied: Bool = false
+        package var mayBeApplied: Bool = false
         package var retryAfter: Duration = .zero
+        /// The caller's own code has thrown this, which ends the request at once.
+        package var callersError: (any Error)?
     }
 
     package enum Step {
@@ -49,15 +50,15 @@ package struct Attempts {
     /// An attempt to write may have been applied.
     package private(set) var isInDoubt: Bool = false
     /// The failure to report.
-    package private(set) var last = FHIRError(.unavailable, "no endpoint responded in time")
+    private(set) var last = FHIRError(.unavailable, "no endpoint responded in time")
 
     package init(_ repetition: Repetition, from first: Int, of endpoints: Int, backoff: Backoff) {
         (self.repetition, self.endpoints, self.backoff) = (repetition, endpoints, backoff)
         endpoint = first
     }
 
-    /// In this round, with the next attempt's.
-    var endpointsLeft: Int { endpoints - round.count }
+    /// A request that can be repeated leaves this round's other endpoints their share of its time.
+    var sharers: Int { repetition == .never ? 1 : endpoints - round.count }
 
     package mutating func failed(_ failure: Failure) -> Step {
         last = failure.error
@@ -80,12 +81,16 @@ package struct Attempts {
     }
 
     /// A download has made progress, so the endpoints that failed before it may serve again.
-    package mutating func progressed() { (round, rounds) = ([], 0) }
+    mutating func progressed() { (round, rounds) = ([], 0) }
 }
 
 extension Attempts.Failure {
+    package init(ofCaller error: any Error) {
+        self.init(error: .invalid("\(error)"), kind: .final, callersError: error)
+    }
+
     /// No response arrived.
-    package init(_ failure: OutgoingClient.DirectFailure) {
+    init(_ failure: OutgoingClient.DirectFailure) {
         self.init(
             error: FHIRError(.unavailable, failure.cause),
             kind: failure.mayBeSent ? .transient : .broken, mayBeApplied: failure.mayBeSent)

@@ -47,7 +47,7 @@ extension FHIRClient {
 }
 
 /// The token of all endpoints.
-actor TokenCache {
+package actor TokenCache {
     struct Token: Sendable {
         /// nil if authentication is off.
         var text: String?

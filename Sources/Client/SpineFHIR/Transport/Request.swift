@@ -2,8 +2,7 @@ import Foundation
 import NIOHTTP1
 
 /// One request, for any endpoint.
-struct Request: Sendable {
-
+package struct Request: Sendable {
     var method: HTTPMethod
     /// Percent-encoded, with its query. It follows the base, or for a facade the root.
     var target: String
@@ -15,6 +14,15 @@ struct Request: Sendable {
 
     static func get(_ target: String) -> Request {
         Request(method: .GET, target: target, repetition: .read)
+    }
+
+    /// A command's request. The commands make only writes that can be repeated.
+    package static func command(
+        _ method: HTTPMethod, _ target: String, headers: HTTPHeaders, isRead: Bool
+    ) -> Request {
+        Request(
+            method: method, target: target, repetition: method == .GET || isRead ? .read : .guarded,
+            headers: headers)
     }
 
     static func facade(
@@ -40,11 +48,33 @@ struct Request: Sendable {
         (isFacade ? base.root : base.url) + (target.isEmpty ? "" : "/" + target)
     }
 
+    /// The request's own `Accept` and `Content-Type` replace the defaults.
+    func headers(token: String?, hasBody: Bool) -> HTTPHeaders {
+        var all: HTTPHeaders = headers
+        if !all.contains(name: "Accept") { all.add(name: "Accept", value: "application/fhir+json") }
+        if hasBody, !all.contains(name: "Content-Type") {
+            all.add(name: "Content-Type", value: contentType)
+        }
+        if let token { all.replaceOrAdd(name: "Authorization", value: "Bearer \(token)") }
+        return all
+    }
+
     /// Whether this refusal of a repeated request shows that no earlier attempt was applied. A facade looks for its
     /// receipt after it has admitted the caller, and before it evaluates the request.
     func isSettled(by refusal: FHIRError) -> Bool {
         repetition == .identified && [400, 404, 409, 412, 422].contains(refusal.status)
     }
+}
+
+/// A response of any status, as it arrived.
+package struct Reply {
+    package var status: Int
+    package var headers: HTTPHeaders
+    /// nil if it exceeds `Transport.responseBytesMax`, and empty if a sink has taken it.
+    package var body: [UInt8]?
+    /// The request's token, which a proxy's error page may echo.
+    package var token: String?
+    var followsLostResponse: Bool = false
 }
 
 /// A successful response.
@@ -57,14 +87,18 @@ struct Response: Sendable {
 
     var entityTag: String? { headers.first(name: "ETag") }
 
-    /// Those of an OperationOutcome, and the texts of the `Warning` headers (RFC 7234 §5.5).
-    var warnings: [String] {
-        let texts = headers["Warning"].flatMap { header -> [String] in
+    /// Those of an OperationOutcome and of the headers.
+    var warnings: [String] { (FHIRIssue.warnings(in: body) + headers.warnings).withoutRepeats }
+}
+
+extension HTTPHeaders {
+    /// The texts of the `Warning` headers (RFC 7234 §5.5).
+    package var warnings: [String] {
+        self["Warning"].flatMap { header -> [String] in
             let quoted = header.matches(of: /\d{3} \S+ "((?:[^"\\]|\\.)*)"/)
             return quoted.isEmpty
                 ? [header] : quoted.map { String($0.1).replacing(/\\(.)/) { $0.1 } }
         }
-        return (FHIRIssue.warnings(in: body) + texts).withoutRepeats
     }
 }
 

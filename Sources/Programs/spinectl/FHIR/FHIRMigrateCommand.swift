@@ -1,6 +1,7 @@
 import TextFiles
 import ArgumentParser
 import FHIRTools
+import SpineFHIR
 
 /// docs/operations/migrate.md.
 struct FHIRMigrateCommand: AsyncParsableCommand {

@@ -20,12 +20,12 @@ struct BundlePages {
         var description: String
     }
 
-    let client: FHIRClient
+    let client: Servers
     /// Other names of the server. A link under one is requested from the client's own URLs.
     var aliases: [String] = []
 
     func read(_ start: String, _ body: (Page) throws -> Void) throws {
-        let side = client.servers.side
+        let side = client.side
         var (next, count, landmark) = (String?.some(start), 0, start)
         while let path = next {
             let response = try client.send(.GET, path)
@@ -107,7 +107,7 @@ struct BundlePages {
 
     /// HAPI's links can have a query directly after the base.
     private func relative(_ url: String) throws -> String {
-        for base in client.servers.bases.map(\.url) + aliases
+        for base in client.bases.map(\.url) + aliases
         where url.hasPrefix(base + "/") || url.hasPrefix(base + "?") {
             return String(url.dropFirst(base.count).trimmingPrefix("/"))
         }

@@ -31,7 +31,7 @@ package final class Migration {
     )
         throws
     {
-        let pages = BundlePages(client: FHIRClient(servers))
+        let pages = BundlePages(client: servers)
         // A wrong URL or token fails before the state is bound to it, and before the source is read.
         try pages.read("Subscription?_summary=count") { _ in }
         target = MigrationTarget(
@@ -51,7 +51,7 @@ package final class Migration {
     }
 
     package func run(from servers: Servers) throws {
-        let own = target.pages.client.servers.bases.map(\.url)
+        let own = target.pages.client.bases.map(\.url)
         guard !servers.bases.contains(where: { own.contains($0.url) }) else {
             throw ToolError("--from and --url name the same base")
         }

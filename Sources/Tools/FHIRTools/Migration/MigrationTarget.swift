@@ -9,7 +9,7 @@ struct MigrationTarget {
     let state: MigrationState
     let options: Migration.Options
 
-    func post(_ kind: JSONValue, _ entries: [JSONValue]) throws -> FHIRClient.Response {
+    func post(_ kind: JSONValue, _ entries: [JSONValue]) throws -> ServerResponse {
         let bundle: JSONValue = ["resourceType": "Bundle", "type": kind, "entry": .array(entries)]
         let headers: HTTPHeaders = [
             "Prefer": "return=minimal", "X-Merge-Override": "Migrated from another server",
@@ -18,7 +18,7 @@ struct MigrationTarget {
     }
 
     /// One transaction. A large Binary is alone, and is streamed in a request of its own, whose response gets the same form.
-    func write(_ entries: [JSONValue]) throws -> FHIRClient.Response {
+    func write(_ entries: [JSONValue]) throws -> ServerResponse {
         guard entries.count == 1, let request = entries[0]["request"],
             let resource = entries[0]["resource"],
             let content = try state.binaries.content(of: resource)
@@ -36,7 +36,7 @@ struct MigrationTarget {
         return response
     }
 
-    static func results(_ response: FHIRClient.Response, count: Int) throws -> [JSONValue] {
+    static func results(_ response: ServerResponse, count: Int) throws -> [JSONValue] {
         guard response.isSuccess, let entries = response.json?["entry"]?.array,
             entries.count == count
         else { throw ToolError("the target refused the migration: \(response.cause)") }

@@ -102,7 +102,7 @@ final class MigrationWriter {
 
     /// Nil unless the target refuses the transaction.
     private func send(_ group: [VersionRow]) throws -> (
-        versions: [VersionRow], response: FHIRClient.Response
+        versions: [VersionRow], response: ServerResponse
     )? {
         while true {
             var plan = WritePlan(
@@ -155,12 +155,12 @@ final class MigrationWriter {
         return isChanged
     }
 
-    private static func entry(of response: FHIRClient.Response) -> Int? {
+    private static func entry(of response: ServerResponse) -> Int? {
         let path = response.issues.first?["expression"]?.strings.first ?? ""
         return Int(path.trimmingPrefix("Bundle.entry[").prefix { $0 != "]" })
     }
 
-    private func handleRefusal(of versions: [VersionRow], _ response: FHIRClient.Response) throws {
+    private func handleRefusal(of versions: [VersionRow], _ response: ServerResponse) throws {
         let index = Self.entry(of: response).flatMap { versions.indices.contains($0) ? $0 : nil }
         let row = versions[index ?? 0]
         let cause = "the target refused it: " + response.cause(ofEntry: index ?? 0, row.name)

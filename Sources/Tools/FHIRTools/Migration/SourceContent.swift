@@ -9,7 +9,7 @@ struct SourceContent {
 
     private struct Unavailable: Error { var cause: String }
 
-    let client: FHIRClient
+    let client: Servers
     let state: MigrationState
     /// `CapabilityStatement.software.name`.
     let software: String
@@ -158,14 +158,14 @@ struct SourceContent {
         return response.status == 200 ? name : nil
     }
 
-    func get(_ path: String) throws -> FHIRClient.Response {
+    func get(_ path: String) throws -> ServerResponse {
         let response = try client.send(.GET, path)
         try check(response)
         return response
     }
 
     /// An expired token says nothing about a resource.
-    private func check(_ response: FHIRClient.Response) throws {
+    private func check(_ response: ServerResponse) throws {
         if response.status == 401 { throw ToolError("cannot read --from: \(response.cause)") }
     }
 }

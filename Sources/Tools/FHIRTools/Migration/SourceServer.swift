@@ -32,7 +32,7 @@ final class SourceServer {
         _ servers: Servers, _ state: MigrationState, _ options: Migration.Options,
         _ report: MigrationReport
     ) throws {
-        pages = BundlePages(client: FHIRClient(servers), aliases: options.aliases.map(\.url))
+        pages = BundlePages(client: servers, aliases: options.aliases.map(\.url))
         (self.state, self.options, self.report) = (state, options, report)
         let response = try pages.client.send(.GET, "metadata")
         guard let statement = response.json, let release = statement["fhirVersion"]?.string else {

@@ -19,8 +19,8 @@ package final class Outage: Sendable {
 
     func connected() { hasConnected.store(true, ordering: .relaxed) }
 
-    func retrySeconds(timeout: Double) -> Double {
-        hasConnected.load(ordering: .relaxed) ? timeout : firstContactSeconds
+    func retryTime(timeout: Duration) -> Duration {
+        hasConnected.load(ordering: .relaxed) ? timeout : .seconds(firstContactSeconds)
     }
 
     func report(_ text: String) {
