@@ -47,6 +47,8 @@ package struct FHIRFailure: Error, Sendable {
     package var retryAfterSeconds: Int?
     /// The store did not respond, and nothing was done.
     package var isStoreUnavailable = false
+    /// `diagnostics` already says which partition is unavailable.
+    var namesPartition = false
     /// `Database.transact` has used up its retries.
     package var isContended = false
     /// The validator's errors, which the OperationOutcome lists in place of `diagnostics`.
@@ -177,6 +179,14 @@ package struct FHIRFailure: Error, Sendable {
             "The write was not applied: concurrent writes changed the resources that it depends on "
                 + "\(attempts) times in a row. Try again")
         failure.isContended = true
+        return failure
+    }
+
+    static func unavailable(partition: some BinaryInteger, of base: String, _ reason: String)
+        -> FHIRFailure
+    {
+        var failure = FHIRFailure(.unavailable(reason: "partition \(base).\(partition): \(reason)"))
+        failure.namesPartition = true
         return failure
     }
 

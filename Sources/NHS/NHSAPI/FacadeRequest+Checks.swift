@@ -94,6 +94,7 @@ extension ServiceError {
                 .serviceUnavailable,
                 "The request timed out, and may or may not have been applied. Send it again with the same X-Request-ID"
             )
+            advisesRepetition = true
         default:
             self.init(
                 failure.isStoreUnavailable ? .unableToCallService : .serviceUnavailable,

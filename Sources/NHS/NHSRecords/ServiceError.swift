@@ -67,6 +67,8 @@ package struct ServiceError: Error, Equatable, Sendable {
     package var diagnostics: String
     /// The pharmacy that has the prescription. The text leaves it out, because only some callers may know it.
     package var pharmacy: OrganisationCode?
+    /// `diagnostics` already tells the caller to repeat the request.
+    package var advisesRepetition: Bool = false
 
     /// - Parameter status: nil for the code's usual one.
     package init(_ code: Code, _ diagnostics: String, status: Int? = nil) {

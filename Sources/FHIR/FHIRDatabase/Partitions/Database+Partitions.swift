@@ -45,8 +45,7 @@ extension Database {
             case .unavailable(let cause): reason = cause
             }
         }
-        throw FHIRFailure(
-            .unavailable(reason: "partition \(settings.mount).\(partition): \(reason)"))
+        throw .unavailable(partition: partition, of: settings.mount, reason)
     }
 
     /// Makes the calls concurrently, and fails if one does.

@@ -173,10 +173,9 @@ final class PrescriptionsAPI: FHIRFacade {
         var error = ServiceError(cause, invalid: .invalidMessage)
         if (cause as? FHIRFailure)?.isStoreUnavailable == true || error.status == 503 {
             // A nominated download may have released some prescriptions by now.
-            let advice = "Send it again with the same X-Request-ID"
-            let text = error.diagnostics
-            error = ServiceError(
-                .serviceUnavailable, text.hasSuffix(advice) ? text : "\(text). \(advice)")
+            let advice: String =
+                error.advisesRepetition ? "" : ". Send it again with the same X-Request-ID"
+            error = ServiceError(.serviceUnavailable, error.diagnostics + advice)
         }
         let system: String =
             switch error.code {

@@ -162,6 +162,8 @@ extension FHIRFailure: WireValue {
             try wire.take(), IssueCode(rawValue: try wire.take()) ?? .exception, try wire.take(),
             retryAfterSeconds: try wire.takeOptional())
         (isStoreUnavailable, isDeniedByScope) = try (wire.take(), wire.take())
+        // The sender's `Partition.run` has seen to that.
+        namesPartition = isStoreUnavailable
         (challenge, deniedResource) = try (wire.takeOptional(), wire.takeOptional())
         switch wire.remaining > 0 ? try Int(from: &wire) : 0 {
         case 1: cause = .closed

@@ -99,8 +99,7 @@ extension Database {
     }
 
     func failure(_ lost: GroupUnavailable) -> FHIRFailure {
-        FHIRFailure(
-            .unavailable(reason: "partition \(settings.mount).\(lost.group): it does not respond"))
+        .unavailable(partition: lost.group, of: settings.mount, "it does not respond")
     }
 
     /// It errs towards true.

@@ -130,10 +130,8 @@ struct PartitionTransaction: Sendable {
         case .refused(let refusal, _): throw FHIRFailure(.refused(refusal))
         case .unavailable(let partition):
             throw transport.failures.withLock { $0[partition] }
-                ?? FHIRFailure(
-                    .unavailable(
-                        reason:
-                            "partition \(db.settings.mount).\(partition) did not respond in time"))
+                ?? .unavailable(
+                    partition: partition, of: db.settings.mount, "it did not respond in time")
         case .unknown, .repeated: throw Self.unknown
         }
     }
