@@ -57,6 +57,9 @@ package struct MemberDetails: Sendable {
         return await contact.channel.get("/metrics", until: .now + timeout).text
     }
 
+    /// The probe has etcd's format, which has no place for a cause, so every release must keep this text.
+    var isRestoring: Bool { readFailure == .success("a keyspace is being restored") }
+
     /// The readiness probe reads the keyspaces `default` and `fhir`, and needs no permission on any
     /// key. The member list reads `system`.
     private static func read(_ contact: MemberContact, until deadline: ContinuousClock.Instant)

@@ -73,10 +73,7 @@ extension Survey.Member {
         facts.earlierMetrics = details.value?.contact.metrics.parsed.value
         facts.metrics = details.flatMap(\.metrics).parsed
         facts.readFailure = details.flatMap(\.readFailure)
-        // The readiness probe gives its reason only as text.
-        if case .success(let reason?) = facts.readFailure {
-            facts.isRestoring = reason.contains("being restored")
-        }
+        facts.isRestoring = details.value?.isRestoring == true
         return facts
     }
 }

@@ -118,6 +118,7 @@ def test_a_killed_spinectl(site, backup, call, follow):
     target = new_cluster(site, 1)
     kill_at(site, target, (CALL, call), backup.restore)
     target.refuses("get", "1", saying="being restored")
+    assert "an unfinished restore blocks reads and writes" in target.run("doctor", "--output", "json").stdout
     assert bool(staged_files(target)) == (call > 1)
     if follow == "abort":
         target.ok("backup", "abort-restore")
