@@ -39,6 +39,18 @@ struct OrganisationFileTests {
         #expect((20..<480).contains(accepted))
     }
 
+    /// R, pandas and SQL write these for an empty cell.
+    @Test(arguments: ["NA", "NaN", "n/a", "NULL"])
+    func aMarkOfAMissingValueIsAnEmptyCell(mark: String) throws {
+        func read(opened: String) throws -> Organisation? {
+            try OrganisationFile(Self.row.replacing("1AA,20100101", with: "1AA,\(opened)"))
+                .organisations["FA001"]
+        }
+        #expect(try read(opened: mark) == read(opened: ""))
+        #expect(try read(opened: mark) != read(opened: "20100101"))
+        #expect(throws: ServiceError.self) { try read(opened: mark + "?") }
+    }
+
     @Test func anOutdatedListOnlyWarnsOfAnUnknownCode() throws {
         let directory = stored(try OrganisationFile(Self.row))
         let refusals: [Bool?] = [61, 62].map { (days: UInt64) in
