@@ -385,7 +385,7 @@ let package = Package(
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "RPC", "WireProtocol", httpClient, nioCore,
-                nioHTTP1, nioPosix, log, protobuf, "Telemetry", "Sealing",
+                nioHTTP1, nioPosix, log, protobuf, "Telemetry", "Sealing", "StoreAPI",
             ],
             swiftSettings: strict),
 

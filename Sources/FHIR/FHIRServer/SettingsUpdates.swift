@@ -1,4 +1,5 @@
 import FHIRDatabase
+import StoreAPI
 import Synchronization
 
 /// Changes of the cluster's settings since the servers started. Shared by all bases and listeners of a process.
@@ -8,19 +9,21 @@ package final class SettingsUpdates: Sendable {
     private let latest = Mutex<(generation: Int, update: Update)?>(nil)
 
     private let confirmed = Atomic<Bool>(true)
+    private let confirmations = ChangeSignal()
 
     /// False from a member's start until a quorum has confirmed its settings, which may have changed while it was down.
     package var areConfirmed: Bool {
         get { confirmed.load(ordering: .acquiring) }
-        set { confirmed.store(newValue, ordering: .releasing) }
+        set {
+            confirmed.store(newValue, ordering: .releasing)
+            confirmations.notify()
+        }
     }
 
     /// Waits for about two elections at most, and returns `areConfirmed`.
     package func awaitConfirmation() async -> Bool {
-        for _ in 0..<500 where !Task.isCancelled {
-            if areConfirmed { break }
-            try? await Task.sleep(for: .milliseconds(10))
-        }
+        let seen: UInt64 = confirmations.count
+        if !areConfirmed { await confirmations.wait(after: seen, until: .now + .seconds(5)) }
         return areConfirmed
     }
 
