@@ -18,8 +18,10 @@ package struct FHIRServerSettings: Sendable {
     package var socketPath: String?
     /// While true, responses ask the client to close its connection, so that a load balancer can move it.
     package var isShuttingDown: @Sendable () -> Bool = { false }
-    /// False while a service's base is being changed, and for a request that began before it changed.
-    package var acceptsWrites: @Sendable (RecordOwner, _ base: String) -> Bool = { _, _ in true }
+    /// False while a service's base is being changed, and for a request that began before it changed. After true, call
+    /// `endWrite` once the write has ended.
+    package var beginWrite: @Sendable (RecordOwner, _ base: String) -> Bool = { _, _ in true }
+    package var endWrite: @Sendable (RecordOwner) -> Void = { _ in }
     package var cors = CORSPolicy()
     package var proxies = TrustedProxies()
     package var origins = OriginPolicy()

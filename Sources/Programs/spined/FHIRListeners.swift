@@ -53,10 +53,10 @@ struct FHIRListeners {
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
         common.bases = bases
-        common.acceptsWrites = { owner, base in
-            services.first { $0.value == owner }.map { follower.acceptsWrites($0.key, in: base) }
-                ?? true
+        common.beginWrite = { owner, base in
+            setting(of: owner).map { follower.beginWrite($0, in: base) } ?? true
         }
+        common.endWrite = { setting(of: $0).map(follower.endWrite) }
         var servers: [FHIRHTTPServer] = []
         for url in urls {
             var settings = common
@@ -101,6 +101,10 @@ struct FHIRListeners {
         .pdsBase: NHSService.pds, .nrlBase: NHSService.nrl, .epsBase: NHSService.eps,
         .scrBase: NHSService.scr, .odsBase: NHSService.ods,
     ]
+
+    private static func setting(of owner: RecordOwner) -> ClusterSettings.Name? {
+        services.first { $0.value == owner }?.key
+    }
 
     private static func hasRecords(
         of setting: ClusterSettings.Name, in base: String, _ db: Database

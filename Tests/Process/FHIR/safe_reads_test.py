@@ -146,6 +146,20 @@ def test_no_record_is_left_behind_while_the_base_changes(clusters):
         SCR(node).add(people.number())
 
 
+def test_a_base_changes_only_once_every_member_has_stopped_writing(clusters):
+    cluster = clusters.serving(nodes=3, sandbox=False)
+    first, silent = cluster.nodes[0], cluster.nodes[2]
+    change = ("settings", "set", "scr-base", "fhir-new")
+    cluster.ok("keyspace", "create", "fhir-new")
+    silent.stop()
+    cluster.refuses(*change, saying=f"stopped writing in the old base: {silent.name}.")
+    assert stored(cluster, "scr-base") == "fhir"
+    cluster.start(silent)
+    processes.wait_until("the change", lambda: cluster.run(*change).returncode == 0, 60)
+    SCR(first).add(people.number())
+    assert cluster.json("get", "base-switch/", "--prefix", "--keyspace", "system")["records"] == []
+
+
 def test_no_base_reads_patients_from_a_base_that_has_moved(clusters):
     cluster = clusters.serving(nodes=1, sandbox=False, flags=["--nrl-base", "fhir-nrl"])
     node, patient = cluster.nodes[0], people.patient()

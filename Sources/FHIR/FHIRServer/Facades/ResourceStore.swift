@@ -263,9 +263,10 @@ package struct ResourceStore: Sendable {
 
     /// - Returns: the version of the first resource; nil if a condition failed and nothing was written.
     package func commit(_ changes: Changes) async throws(FHIRFailure) -> Revision? {
-        if let owner, !service.settings.acceptsWrites(owner, service.db.mount) {
+        if let owner, !service.settings.beginWrite(owner, service.db.mount) {
             throw FHIRFailure(.unavailable(reason: "the base of \(owner.name) is being changed"))
         }
+        defer { owner.map(service.settings.endWrite) }
         let committed = try await service.db.commit(
             changes.writes, base: base, subscriptions: service.subscriptionRules)
         guard committed.succeeded else { return nil }

@@ -14,8 +14,8 @@ extension SettingsFollower {
     package typealias RecordProbe =
         @Sendable (ClusterSettings.Name, _ base: String) async throws -> Bool
 
-    /// Microseconds after which a service writes again, if the member that was changing its base has stopped.
-    static let pauseMax: UInt64 = 60_000_000
+    /// How long a change of a base waits for the members' confirmations. It is below a client's default timeout.
+    private static let confirmationWait: Duration = .seconds(6)
 
     package func probeRecords(with probe: @escaping RecordProbe) {
         self.probe.withLock { $0 = probe }
@@ -71,31 +71,22 @@ extension SettingsFollower {
         _ name: ClusterSettings.Name, to base: String, mayUndo: Bool = true,
         _ write: (TxnRequest) async throws -> Bool
     ) async throws {
-        let (key, token) = (SettingsState.switchKey(of: name), try Crypto.randomBytes(16))
-        let start: UInt64 = store.clockMicroseconds
-        var end = TxnRequest(
-            compares: [Compare(range: .key(key), relation: .equal, target: .value(token))],
-            success: [.deleteRange(DeleteRangeRequest(range: .key(key)))])
-        _ = try await write(TxnRequest(success: [.put(PutRequest(key: key, value: token))]))
+        let pause = BaseSwitch(of: name, token: try Crypto.randomBytes(16))
+        _ = try await write(pause.beginning)
         let before: SettingsState
         do {
-            try await Self.awaitMembers()
-            before = try await read(linearizable: true).state
+            before = try await awaitConfirmations(of: pause, name)
             try await admit(base: base, as: name, in: before)
-            guard store.clockMicroseconds < start + Self.pauseMax / 2 else {
-                throw EtcdError.precondition("\(name.rawValue): the check took too long; try again")
-            }
         } catch {
-            _ = try await write(end)
-            try await Self.awaitMembers()
+            _ = try await write(pause.end)
+            try await Self.allowMembersToFollow()
             throw error
         }
+        var end: TxnRequest = pause.end
         end.success.append(.put(PutRequest(key: name.key, value: Bytes(base.utf8))))
-        guard try await write(end) else {
-            throw EtcdError.precondition("\(name.rawValue): another command is changing it too")
-        }
-        try await Self.awaitMembers()
-        // A slow member may have written a record despite the pause.
+        guard try await write(end) else { throw Self.overtaken(name) }
+        try await Self.allowMembersToFollow()
+        // A write that had timed out before the pause may have been committed since.
         do { try await admit(base: base, as: name, in: before) } catch let cause as EtcdError {
             guard mayUndo else { throw cause }
             do {
@@ -109,8 +100,50 @@ extension SettingsFollower {
         }
     }
 
-    /// Every member that keeps up with group 0 has seen a change by then.
-    static func awaitMembers() async throws { try await Task.sleep(for: interval * 3) }
+    private static func overtaken(_ name: ClusterSettings.Name) -> EtcdError {
+        .precondition(
+            "\(name.rawValue): another command is changing it too, or the check took too long; try again"
+        )
+    }
+
+    /// Returns the settings once no member can write for the service.
+    private func awaitConfirmations(of pause: BaseSwitch, _ name: ClusterSettings.Name)
+        async throws -> SettingsState
+    {
+        let deadline: ContinuousClock.Instant = .now + Self.confirmationWait
+        while true {
+            let seen: UInt64 = store.changes.count
+            let reading: Reading = try await read(linearizable: true)
+            guard let stored: BaseSwitch = reading.state.switches[name], stored.token == pause.token
+            else { throw Self.overtaken(name) }
+            let silent: [String] = reading.state.members.filter { !stored.confirmed.contains($0) }
+                .map { id in reading.members.first { $0.id == id }?.name ?? "\(id)" }
+            if silent.isEmpty { return reading.state }
+            guard .now < deadline, !Task.isCancelled else {
+                throw EtcdError.precondition(
+                    "\(name.rawValue) is unchanged, because these members have not confirmed that they have stopped writing in the old base: "
+                        + "\(silent.joined(separator: ", ")). Start, reconnect or remove them, and try again"
+                )
+            }
+            await store.changes.wait(after: seen, until: deadline)
+        }
+    }
+
+    /// Confirms each switch for this member, and ends those that are too old.
+    func attendSwitches(in cluster: SettingsState) async throws {
+        for (name, pause) in cluster.switches {
+            if store.clockMicroseconds > pause.began + BaseSwitch.ageMax {
+                _ = try await store.write(pause.end, .system)
+            } else if !pause.confirmed.contains(store.member), !hasWritesInFlight(name),
+                cluster.members.contains(store.member)
+            {
+                _ = try await store.write(pause.confirmation(by: store.member), .system)
+            }
+        }
+    }
+
+    /// Lets the operator's next request find a change at every member that keeps up with group 0. No guarantee rests on it.
+    static func allowMembersToFollow() async throws { try await Task.sleep(for: interval * 3) }
 
     /// Stores a base that a flag names, once the stored base has been moved into it.
     func followMoves(in cluster: SettingsState) async throws {

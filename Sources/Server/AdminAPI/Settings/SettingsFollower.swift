@@ -24,6 +24,13 @@ package final class SettingsFollower: Sendable {
         var used: ClusterSettings
         /// The stored value that the log has named, for each setting on which this member disagrees.
         var reported: [ClusterSettings.Name: String] = [:]
+        /// The number of each service's writes that `beginWrite` has admitted, and that have not ended.
+        var writes: [ClusterSettings.Name: Int] = [:]
+    }
+
+    struct Reading: Sendable {
+        let state: SettingsState
+        let members: [MemberRecord]
     }
 
     let store: any Store
@@ -64,24 +71,35 @@ package final class SettingsFollower: Sendable {
     }
     package var notRestored: Set<KeyspaceID> { state.withLock(\.cluster.stored.notRestored) }
 
-    /// Whether the setting's service may write in the base now.
-    package func acceptsWrites(_ name: ClusterSettings.Name, in base: String) -> Bool {
-        let (used, since) = state.withLock { ($0.used[name], $0.cluster.switches[name]) }
-        return used == base && since.map { store.clockMicroseconds < $0 + Self.pauseMax } != true
+    /// Returns whether the setting's service may write in the base now. If so, call `endWrite` after the write.
+    package func beginWrite(_ name: ClusterSettings.Name, in base: String) -> Bool {
+        state.withLock {
+            guard $0.used[name] == base, $0.cluster.switches[name] == nil else { return false }
+            $0.writes[name, default: 0] += 1
+            return true
+        }
+    }
+
+    package func endWrite(_ name: ClusterSettings.Name) {
+        state.withLock { $0.writes[name, default: 0] -= 1 }
+    }
+
+    func hasWritesInFlight(_ name: ClusterSettings.Name) -> Bool {
+        state.withLock { $0.writes[name, default: 0] > 0 }
     }
 
     private func flags(in cluster: SettingsState) -> ClusterSettings {
         cluster.accepted(given, of: store.member)
     }
 
-    func read(linearizable: Bool) async throws -> (state: SettingsState, members: [MemberRecord]) {
+    func read(linearizable: Bool) async throws -> Reading {
         let report = try await store.keyspaces(linearizable: false, .system).get()
         let members = report.membership.members
         let (all, voters) = (members.map(\.node), members.filter { $0.role == .voter }.map(\.node))
         let state = try await store.reading(.probe(linearizable: linearizable), .system) {
             try SettingsState.read($0, members: all, voters: voters)
         }
-        return (state, report.records)
+        return Reading(state: state, members: report.records)
     }
 
     /// Until the task is cancelled.
@@ -101,12 +119,14 @@ package final class SettingsFollower: Sendable {
                     follow(cluster)
                     if used != before { changed(used) }
                     if !exchange(&isConfirmed, with: true) { confirmed() }
+                    try await attendSwitches(in: cluster)
                     try await publish(to: cluster)
                     try await followMoves(in: cluster)
-                    seen = revision
+                    // Neither the end of a write nor the age of a switch sends a notification.
+                    seen = cluster.switches.isEmpty ? revision : nil
                 }
                 try await forgetOpened()
-                isPending = false
+                isPending = seen == nil
             } catch {
                 isPending = true
                 logger.debug(
@@ -160,7 +180,9 @@ package final class SettingsFollower: Sendable {
             }
             next.reported[name] = disputed
         }
-        state.withLock { [next] in $0 = next }
+        state.withLock { [next] in
+            ($0.cluster, $0.used, $0.reported) = (next.cluster, next.used, next.reported)
+        }
     }
 
     private func publish(to known: SettingsState) async throws {

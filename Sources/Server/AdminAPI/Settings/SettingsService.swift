@@ -67,7 +67,8 @@ package struct SettingsService: StoreService {
     }
 
     private func describe() async throws -> Spine_V1_SettingsResponse {
-        let (state, members) = try await follower.read(linearizable: true)
+        let reading: SettingsFollower.Reading = try await follower.read(linearizable: true)
+        let (state, members) = (reading.state, reading.members)
         var response = Spine_V1_SettingsResponse()
         response.supported = true
         response.notRestored = state.stored.notRestored.map(\.name).sorted()
@@ -151,7 +152,7 @@ package struct SettingsService: StoreService {
             operations.append(ClusterSettings.Name.documentFolder.putIfAbsent(folder))
         }
         _ = try await store.write(TxnRequest(success: operations), context)
-        try await SettingsFollower.awaitMembers()
+        try await SettingsFollower.allowMembersToFollow()
     }
 
     private func restore(_ request: Spine_V1_RestoreSettingsRequest, _ context: RequestContext)
@@ -178,7 +179,7 @@ package struct SettingsService: StoreService {
         if before.notRestored != settings.notRestored
             || settings.values.contains(where: { before[$0] != $1 })
         {
-            try await SettingsFollower.awaitMembers()
+            try await SettingsFollower.allowMembersToFollow()
         }
     }
 }

@@ -15,10 +15,8 @@ struct SettingsState: Sendable {
     var voters: [NodeID] = []
     /// The `modRevision` of each stored base, of each member's flags, and of `ClusterSettings.newKey`.
     var revisions: [Bytes: Revision] = [:]
-    /// When `settings set` began to change each base, in microseconds since 1970.
-    var switches: [Name: UInt64] = [:]
-
-    static func switchKey(of name: Name) -> Bytes { Bytes("base-switch/\(name.rawValue)".utf8) }
+    /// The bases that `settings set` is changing.
+    var switches: [Name: BaseSwitch] = [:]
 
     static func flagsKey(of member: NodeID) -> Bytes { flagsPrefix + "\(member)".utf8 }
 
@@ -106,7 +104,7 @@ struct SettingsState: Sendable {
             state.revisions[key] = try system.record(key)?.modRevision
         }
         for name in Name.bases {
-            state.switches[name] = try system.record(switchKey(of: name))?.timestamp.microseconds
+            state.switches[name] = try BaseSwitch(reading: name, in: system, members: members)
         }
         return state
     }
