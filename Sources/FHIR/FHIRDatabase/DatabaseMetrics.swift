@@ -18,6 +18,8 @@ package final class DatabaseMetrics: Sendable {
     package let groupsWithHolds = Count()
     /// This member's replicas that list records for the review of a merge.
     package let groupsWithReviews = Count()
+    /// By base: this member's serving replicas that have the hold `closed-copy`.
+    package let closedCopies = Mutex<[String: Int]>([:])
     /// Active SearchParameters with a path that selects nothing, in this member's bases.
     package let faultyParameters = Count()
     /// This member's replicas whose restored index has not been compared with all its records yet.

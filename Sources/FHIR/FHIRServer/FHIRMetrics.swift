@@ -169,6 +169,13 @@ package final class FHIRMetrics: Sendable {
                 "spine_fhir_groups_with_reviews",
                 "Bases and partitions on this member whose patients await a review after an undone merge.",
                 database.groupsWithReviews.value),
+            MetricLine(
+                name: "spine_fhir_closed_copy",
+                help: "1 for a base on this member in which the hold closed-copy stops erasures.",
+                type: "gauge",
+                samples: database.closedCopies.withLock { $0.filter { $1 > 0 } }.keys.sorted().map {
+                    ("base=\"\($0)\"", "1")
+                }),
             .gauge(
                 "spine_fhir_faulty_search_parameters",
                 "Active SearchParameters with a path that selects nothing.",

@@ -241,6 +241,18 @@ extension Examination {
         }
     }
 
+    mutating func checkClosedCopies() {
+        let bases: [String] = facts.scrapes.flatMap { $0.raised("spine_fhir_closed_copy", by: "base") }
+        for base in bases.distinct {
+            report(
+                .warning, nil,
+                "$expunge and retention erase nothing in \(base), because a mirror or a move has left a closed copy of it",
+                action:
+                    "Erase the closed side with `spinectl keyspace delete`. After a mirror, also run `spinectl retention hold release closed-copy --keyspace \(base)`.",
+                .mirror, keyspaces: [base])
+        }
+    }
+
     /// The status needs a quorum and a role that may monitor; the metrics need neither.
     private var backupFromMetrics: BackupFacts? {
         func values(_ name: String) -> [Double] { facts.scrapes.compactMap { $0.value(name) } }

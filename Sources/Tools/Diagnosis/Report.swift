@@ -101,6 +101,7 @@ extension Examination {
         case .keyspaces:
             checkKeyspaces()
             checkNotRestored()
+            checkClosedCopies()
             checkSearchParameters()
             checkRestoredIndexes()
             checkDirectory()

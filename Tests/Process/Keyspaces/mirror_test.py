@@ -266,7 +266,14 @@ def test_a_moved_base_refuses_an_expunge_until_the_old_one_is_deleted(pair):
     site.ok("keyspace", "partition", "fhir-old", "--into", "fhir-new", "--partitions", 2)
     eventually("the new base", lambda: fhir("GET", f"{url}-new/Patient/a")[0] == 200)
     assert fhir("POST", f"{url}-new/Patient/a/$expunge", {"resourceType": "Parameters"})[0] == 409
+
+    def findings():
+        report = json.loads(site.run("doctor", "--output", "json").stdout)
+        return [finding["keyspaces"] for finding in report["findings"] if "closed copy" in finding["summary"]]
+
+    eventually("doctor's finding", lambda: ["fhir-new"] in findings())
     site.ok("keyspace", "delete", "fhir-old", "--confirm", "fhir-old")
+    eventually("its end", lambda: ["fhir-new"] not in findings())
     assert fhir("POST", f"{url}-new/Patient/a/$expunge", {"resourceType": "Parameters"})[0] == 200
 
 

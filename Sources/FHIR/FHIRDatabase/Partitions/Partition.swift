@@ -198,11 +198,7 @@ package struct Partition: Sendable {
 
     /// - Returns: the number of versions.
     func erase(_ key: Bytes) async throws(FHIRFailure) -> Int {
-        guard
-            try await withReader({
-                (try !$0.retentionStatus().holds.contains(where: \.marksClosedCopy), 0)
-            })
-        else {
+        guard try await withReader({ (try !$0.hasClosedCopy(), 0) }) else {
             throw FHIRFailure(
                 409, .conflict,
                 "Nothing was erased, because a mirror or a move has left a closed copy of this base, which would keep the record. "

@@ -24,6 +24,7 @@ package struct FHIRIndexer: Sendable {
     /// What this replica had at the last step.
     private final class Marks: Sendable {
         let found = Mutex((ofRecovery: false, ofReview: false, arePending: false))
+        let hasClosedCopy = Atomic(false)
         let isPacking = Atomic(false)
         let verification = Mutex<DerivedIndexState.Verification?>(nil)
         /// Only the leader has one, and only during a verification.
@@ -50,6 +51,7 @@ package struct FHIRIndexer: Sendable {
         defer { (held, reviewed) = (0, 0) }
         defer { report(faults: 0, in: nil) }
         defer { report(verification: nil) }
+        defer { report(hasClosedCopy: false) }
         while !Task.isCancelled {
             let status = records.status
             // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
@@ -86,7 +88,14 @@ package struct FHIRIndexer: Sendable {
         if new?.cursor == nil { marks.window.withLock { $0 = nil } }
     }
 
+    private func report(hasClosedCopy new: Bool) {
+        guard marks.hasClosedCopy.exchange(new, ordering: .relaxed) != new else { return }
+        let db: Database = partition.db
+        db.settings.metrics.closedCopies.withLock { $0[db.mount, default: 0] += new ? 1 : -1 }
+    }
+
     private func noteMarks(in reader: RecordReader) throws {
+        report(hasClosedCopy: try reader.isServing && reader.hasClosedCopy())
         try partition.caches.noteHoldMarker(in: reader)
         let hasHolds: Bool = partition.caches.hasHolds
         let ofRecovery: Bool = try hasHolds && reader.hasRecoveryHolds()

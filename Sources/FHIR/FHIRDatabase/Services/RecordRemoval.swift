@@ -110,9 +110,9 @@ struct RecordRemoval: Sendable {
         let batch: Record? = try await partition.withReader(linearizable: false) { reader in
             let key = try reader.keys(in: .prefix(RetentionRecords.batchPrefix), limit: 1).first
             guard let key, let batch = try reader.record(key) else { return (nil, 0) }
-            let isHeld = try reader.retentionStatus().holds.contains {
-                $0.revision < batch.modRevision || $0.marksClosedCopy
-            }
+            let isHeld: Bool =
+                try reader.hasClosedCopy()
+                || reader.retentionStatus().holds.contains { $0.revision < batch.modRevision }
             return (isHeld ? nil : batch, 0)
         }
         guard let batch else { return false }
@@ -145,6 +145,8 @@ struct RecordRemoval: Sendable {
     }
 }
 
-extension RetentionHold {
-    var marksClosedCopy: Bool { name.elementsEqual(Self.closedCopyName.utf8) }
+extension RecordReader {
+    func hasClosedCopy() throws(RecordReadFailure) -> Bool {
+        try retentionStatus().holds.contains { $0.name == Bytes(RetentionHold.closedCopyName.utf8) }
+    }
 }
