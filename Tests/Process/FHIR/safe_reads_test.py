@@ -122,6 +122,16 @@ def test_a_service_cannot_leave_its_records_behind(clusters):
         reindexing.wait_complete(server(cluster, base=PARTITIONED), 60)
         assert SCR(node).latest(number).ok().json["total"] == 1
         cluster.refuses("settings", "set", "scr-base", "fhir-new", saying="has records of this service")
+    with check("the built-in base is emptied instead of deleted, and the new one can expunge again"):
+        def kept():
+            return cluster.json("get", "", "--prefix", "--keyspace", "fhir", "--stale")["records"]
+
+        assert kept() and server(cluster, base=PARTITIONED).post("Patient/ada/$expunge", {"resourceType": "Parameters"}).status == 409
+        for _ in range(2):
+            cluster.ok("keyspace", "delete", "fhir", "--confirm", "fhir")
+        assert kept() == [] and server(cluster).get("Patient/ada").status == 503
+        assert server(cluster, base=PARTITIONED).post("Patient/ada/$expunge", {"resourceType": "Parameters"}).status == 200
+        assert SCR(node).latest(number).ok().json["total"] == 1
 
 
 def test_no_record_is_left_behind_while_the_base_changes(clusters):

@@ -153,6 +153,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "delete",
             abstract: "Erase a keyspace with all its records and history.",
+            discussion:
+                "The built-in base fhir cannot be deleted. Once it has been moved into partitions, its records are expunged instead.",
             examples: ["spinectl keyspace delete prescriptions --confirm prescriptions"])
 
         @OptionGroup var connection: ConnectionOptions
@@ -181,9 +183,14 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 )
             }
             try await connection.runOnCluster { client in
+                let successors = try await (client.keyspaces() ?? []).filter {
+                    $0.movedFrom == name && !$0.deleting
+                }
+                if name == KeyspaceID.fhir.name, let moved = successors.first {
+                    return try await expunge(movedInto: moved)
+                }
                 let response = try await client.deleteKeyspace(name)
-                for moved in try await client.keyspaces() ?? []
-                where moved.movedFrom == name && !moved.deleting {
+                for moved in successors {
                     try await connection.run(keyspace: moved.name) {
                         try await $0.noteClosedCopy(exists: false)
                     }
@@ -202,6 +209,30 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     json: Outcome(name: name, waitingFor: waiting, warning: warning),
                     inSnakeCase: true)
             }
+        }
+
+        private func expunge(movedInto moved: Spine_V1_KeyspaceState) async throws {
+            let groups: [KeyspaceID] = moved.shards.compactMap { KeyspaceID(nameOrShard: $0.name) }
+            try await connection.run(keyspaces: ([.fhir] + groups)[...]) { clients in
+                let parties: [SpineParty] = ([.fhir] + groups).compactMap { clients[$0] }.map {
+                    SpineParty($0, isSource: false)
+                }
+                try await offload {
+                    var reportedAt: ContinuousClock.Instant = .now
+                    let eraser = MovedBaseEraser(parties[0], movedInto: moved.name)
+                    try eraser.run(checking: Array(parties.dropFirst())) { count in
+                        guard .now - reportedAt > .seconds(10) else { return }
+                        complain("\(count) records expunged; after an interruption, run this command again")
+                        reportedAt = .now
+                    }
+                }
+            }
+            try await connection.run(keyspace: moved.name) {
+                try await $0.noteClosedCopy(exists: false)
+            }
+            try output.print(
+                columns: [], rows: [["OK", "the records of \(name) are expunged, and it stays closed"]],
+                json: Outcome(name: name, waitingFor: []), inSnakeCase: true)
         }
     }
 
