@@ -178,7 +178,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
 extension ChainManifest {
     package init(decoding content: Bytes, named object: String) throws(BackupProblem) {
         self = try SignedDocument.decode(
-            content, format: Manifest.format, versions: 2...5, named: object)
+            content, format: Manifest.format, versions: 2...6, named: object)
         if let packed = unchanged.take() {
             guard kind == .segment, formatVersion >= 4, let all = packed.merged(with: keyspaces)
             else {

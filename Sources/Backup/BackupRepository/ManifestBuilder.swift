@@ -47,6 +47,8 @@ package struct ManifestBuilder: Sendable {
     /// As in `ChainManifest`.
     package var settings = ""
     package var splitBytes: [String: UInt64] = [:]
+    /// The rows may need cluster level 6, so release 0.5.0 must refuse the manifest.
+    package var needsLevelSix: Bool = false
     /// Of each group of a segment that is not behind.
     private var settledParts: [UTCTime?] = []
     /// False for a point whose source has not tried to bring its shards to one moment.
@@ -182,6 +184,7 @@ package struct ManifestBuilder: Sendable {
             for index in unchanged { keyspaces[index].lastWrite = latest }
         }
         return ChainManifest(
+            formatVersion: needsLevelSix ? 6 : 5,
             kind: kind, origin: origin, base: base, clusterId: "\(cluster)", created: now,
             covered: covered ?? keyspaces.map(\.lastWrite).max() ?? now, keepUntil: keepUntil,
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,

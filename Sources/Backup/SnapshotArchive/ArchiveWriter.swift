@@ -14,6 +14,8 @@ package final class ArchiveWriter {
     private let created: HybridTimestamp
     private let productVersion: String
     private let packBytesTarget: Int
+    /// As in `Manifest`.
+    package var needsLevelSix: Bool = false
 
     private var state = State.betweenKeyspaces
     private var clusterID: ClusterID?
@@ -241,7 +243,7 @@ package final class ArchiveWriter {
         }
         let manifest = Manifest(
             created: created, clusterID: clusterID, productVersion: productVersion,
-            keyspaces: keyspaces)
+            keyspaces: keyspaces, needsLevelSix: needsLevelSix)
         let bytes = manifest.encoded
         let digest = try SHA256Digest(of: bytes)
         try directory.create(

@@ -13,7 +13,8 @@ extension Manifest {
 
     /// The bytes of `manifest.json`.
     var encoded: Bytes {
-        object([
+        let level: [(String, JSONValue)] = needsLevelSix ? [("clusterLevel", .integer(UInt64(6)))] : []
+        return object([
             ("format", .string(Self.format)),
             ("formatVersion", .integer(Self.formatVersion)),
             ("created", json(created)),
@@ -23,7 +24,7 @@ extension Manifest {
             ("previous", .null),
             ("keyspaces", .array(keyspaces.map(json))),
             ("totals", json(totals)),
-        ]).serialized(.pretty) + [0x0A]
+        ] + level).serialized(.pretty) + [0x0A]
     }
 
     /// Upper bound of what one pack adds to the manifest.
@@ -148,6 +149,8 @@ extension Manifest {
         guard productVersion.utf8.count <= ArchiveLimits.productVersionBytesMax else {
             throw .malformed("productVersion is too long")
         }
+        needsLevelSix = fields.has("clusterLevel")
+        if needsLevelSix { _ = try fields.integer("clusterLevel", min: 6, max: 6) }
         try fields.null("sealing")
         try fields.null("previous")
         keyspaces = []

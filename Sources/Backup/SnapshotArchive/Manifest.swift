@@ -55,6 +55,8 @@ package struct Manifest: Hashable, Sendable {
     package var productVersion: String
     /// In the order in which they were taken, names unique.
     package var keyspaces: [Keyspace]
+    /// Some rows need cluster level 6. Release 0.5.0 refuses the field that says so.
+    package var needsLevelSix: Bool = false
 
     var hasPacks: Bool { keyspaces.contains { !$0.packs.isEmpty } }
 }

@@ -48,6 +48,20 @@ extension RecordTerms {
         return terms
     }
 
+    /// Returns whether a resource among these version rows lacks those terms, so that it needs cluster level 6.
+    package static func lackEarlier(inRows rows: Bytes) throws(DecodingFailure) -> Bool {
+        var rest: ArraySlice<UInt8> = rows[...]
+        while !rest.isEmpty {
+            let row = try RowView(taking: &rest)
+            guard let type: String = ResourceKey(Bytes(row.key))?.type,
+                let record: Record = try row.decoded().record
+            else { continue }
+            let name = Bytes("\(type)._id".utf8)
+            if !record.terms.contains(where: { $0.name == name }) { return true }
+        }
+        return false
+    }
+
     private static func ordered(_ microseconds: Int64) -> Bytes {
         var writer = ByteWriter()
         writer.writeBigEndian(UInt64(bitPattern: microseconds) ^ (1 << 63))

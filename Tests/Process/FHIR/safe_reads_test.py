@@ -124,12 +124,12 @@ def test_a_service_cannot_leave_its_records_behind(clusters):
         cluster.refuses("settings", "set", "scr-base", "fhir-new", saying="has records of this service")
     with check("the built-in base is emptied instead of deleted, and the new one can expunge again"):
         def kept():
-            return cluster.json("get", "", "--prefix", "--keyspace", "fhir", "--stale")["records"]
+            return cluster.json("get", "", "--prefix", "--keyspace", "fhir", "--stale")["count"]
 
         assert kept() and server(cluster, base=PARTITIONED).post("Patient/ada/$expunge", {"resourceType": "Parameters"}).status == 409
         for _ in range(2):
             cluster.ok("keyspace", "delete", "fhir", "--confirm", "fhir")
-        assert kept() == [] and server(cluster).get("Patient/ada").status == 503
+        assert kept() == 0 and server(cluster).get("Patient/ada").status == 503
         assert server(cluster, base=PARTITIONED).post("Patient/ada/$expunge", {"resourceType": "Parameters"}).status == 200
         assert SCR(node).latest(number).ok().json["total"] == 1
 
@@ -161,13 +161,13 @@ def test_a_base_changes_only_once_every_member_has_stopped_writing(clusters):
     first, silent = cluster.nodes[0], cluster.nodes[2]
     change = ("settings", "set", "scr-base", "fhir-new")
     cluster.ok("keyspace", "create", "fhir-new")
-    silent.stop()
+    cluster.stop([silent])
     cluster.refuses(*change, saying=f"stopped writing in the old base: {silent.name}.")
     assert stored(cluster, "scr-base") == "fhir"
-    cluster.start(silent)
+    cluster.start([silent])
     processes.wait_until("the change", lambda: cluster.run(*change).returncode == 0, 60)
     SCR(first).add(people.number())
-    assert cluster.json("get", "base-switch/", "--prefix", "--keyspace", "system")["records"] == []
+    assert cluster.json("get", "base-switch/", "--prefix", "--keyspace", "system")["count"] == 0
 
 
 def test_no_base_reads_patients_from_a_base_that_has_moved(clusters):

@@ -277,6 +277,19 @@ def test_a_moved_base_refuses_an_expunge_until_the_old_one_is_deleted(pair):
     assert fhir("POST", f"{url}-new/Patient/a/$expunge", {"resourceType": "Parameters"})[0] == 200
 
 
+def test_resources_of_level_six_stay_out_of_a_cluster_at_level_five(pair, clusters):
+    source, held = pair[0], clusters.serving(nodes=1, flags=["--max-cluster-level", "5"])
+    source.ok("keyspace", "create", "fhir-six")
+    eventually("the base", lambda: fhir("PUT", f"{source.nodes[0].fhir}-six/Patient/a", {"resourceType": "Patient", "id": "a"})[0] in (200, 201))
+    point = source.folder / "level-six"
+    source.ok("backup", "create", point)
+    assert json.loads((point / "manifest.json").read_text())["clusterLevel"] == 6
+    cause = "need cluster level 6, and the target is at level 5"
+    held.refuses("backup", "restore", point, "--keyspace", "fhir-six", "--as", "fhir-copy", saying=cause)
+    assert "fhir-copy" not in held.ok("keyspace", "list")
+    Mirror(source, held, "--from-keyspace", "fhir-six", "--keyspace", "fhir").refuses("start", "--until-caught-up", saying=cause)
+
+
 def test_a_target_stays_closed_after_an_abort_of_its_first_copy(pair):
     old, new = pair
     old.ok("keyspace", "create", "bulk")

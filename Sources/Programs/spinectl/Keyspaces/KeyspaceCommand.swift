@@ -6,6 +6,7 @@ import OperatorTools
 import RecordModel
 import SpineClient
 import Surveys
+import Threading
 import WireProtocol
 
 /// RPCs: `spine.v1.Keyspaces`.

@@ -1,6 +1,7 @@
 import AccessModel
 import BackupRepository
 import Cryptography
+import FHIRSearch
 import ObjectStorage
 import OutgoingHTTP
 import Primitives
@@ -80,7 +81,11 @@ package final class DirectorySink: PointSink {
                 "\(use.resource) has a document in the bucket, which a clear-text point cannot hold; give --recipient, and a new directory"
             )
         }
-        try opened().append(rows: rows, count: count)
+        let writer: ArchiveWriter = try opened()
+        if isInFHIRBase, !writer.needsLevelSix {
+            writer.needsLevelSix = try RecordTerms.lackEarlier(inRows: rows)
+        }
+        try writer.append(rows: rows, count: count)
     }
 
     package func appendIndex(_ rows: Bytes) throws { try opened().appendIndex(rows: rows) }
@@ -155,7 +160,11 @@ package final class RepositorySink: PointSink {
 
     package func append(_ rows: Bytes, count: UInt64) async throws {
         try await open?.builder.append(rows)
-        if isInFHIRBase { try documents[documents.count - 1].packer.note(rows) }
+        guard isInFHIRBase else { return }
+        try documents[documents.count - 1].packer.note(rows)
+        if open?.builder.needsLevelSix == false, try RecordTerms.lackEarlier(inRows: rows) {
+            open?.builder.needsLevelSix = true
+        }
     }
 
     package func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int)

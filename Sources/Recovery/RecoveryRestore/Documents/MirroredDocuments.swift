@@ -9,7 +9,7 @@ import Synchronization
 import Threading
 import Transfers
 
-/// The target of a FHIR base's mirror. Before it takes rows, it copies their documents from the source's bucket to its own.
+/// The target of a FHIR base's mirror. Before it takes rows, it checks their cluster level, and copies their documents from the source's bucket to its own.
 package final class MirroredDocuments: TransferParty, Sendable {
     private struct Buckets: Sendable {
         var source: DocumentBucket
@@ -23,15 +23,18 @@ package final class MirroredDocuments: TransferParty, Sendable {
 
     private let source: SpineClient
     private let target: SpineClient
+    private let level: TargetLevel
     private let workspace: Workspace
     private let buckets = Mutex<Buckets?>(nil)
 
     package init(from source: SpineClient, to target: SpineClient, workspace: Workspace) {
         (self.source, self.target, self.workspace) = (source, target, workspace)
+        level = TargetLevel(of: target)
     }
 
     package func call(_ request: TransferRequest) throws -> TransferPage {
         if case .apply(let command) = request, case .copy(let rows, _, _) = command.step {
+            try waitFor { try await self.level.admit(rows) }
             let uses: [DocumentUse] = try DocumentUse.all(inRows: rows[...])
             if !uses.isEmpty { try waitFor { try await self.copy(uses) } }
         }

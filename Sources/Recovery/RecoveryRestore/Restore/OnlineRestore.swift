@@ -109,6 +109,7 @@ package final class OnlineRestore {
     private func fill(isSecured: Bool, isInUse: Bool, timeout: Duration) async throws
         -> [RestoreState]
     {
+        try await TargetLevel(of: client).admit(source)
         if let renamed {
             if renamed.wasUnderRecordPolicy, try await !client.enforcesRecordPolicy() {
                 workspace.warn(

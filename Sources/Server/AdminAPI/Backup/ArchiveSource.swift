@@ -31,7 +31,9 @@ struct ArchiveSource: Sendable {
 
     func finish(_ builder: ManifestBuilder, covered: UTCTime) async throws -> ChainManifest {
         try await offload {
-            try builder.finish(cluster: store.cluster, covered: covered, now: store.now)
+            var builder: ManifestBuilder = builder
+            builder.needsLevelSix = store.clusterLevel >= .six
+            return try builder.finish(cluster: store.cluster, covered: covered, now: store.now)
         }
     }
 
