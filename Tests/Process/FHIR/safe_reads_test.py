@@ -124,7 +124,7 @@ def test_a_service_cannot_leave_its_records_behind(clusters):
         cluster.refuses("settings", "set", "scr-base", "fhir-new", saying="has records of this service")
     with check("the built-in base is emptied instead of deleted, and the new one can expunge again"):
         def kept():
-            return cluster.json("get", "", "--prefix", "--keyspace", "fhir", "--stale")["count"]
+            return cluster.json("get", "", "--prefix", "--keyspace", "fhir", "--serializable")["count"]
 
         assert kept() and server(cluster, base=PARTITIONED).post("Patient/ada/$expunge", {"resourceType": "Parameters"}).status == 409
         for _ in range(2):
