@@ -39,9 +39,7 @@ package final class LiveCluster: ReconciledCluster {
         let client: SpineClient = try await client(.default)
         let stated: Spine_V1_SettingsResponse = try await client.clusterSettings()
         var survey = ClusterSurvey(groups: [])
-        if stated.supported {
-            survey.settings = Dictionary(stated.settings.map { ($0.name, $0.value) }) { $1 }
-        }
+        survey.settings = Dictionary(stated.settings.map { ($0.name, $0.value) }) { $1 }
         for state in try await client.keyspaces() ?? [] where !state.deleting && !state.restoring {
             guard let keyspace = KeyspaceID(name: state.name), keyspace != .system else { continue }
             let isPartitioned: Bool = keyspace.isFHIR && !state.shards.isEmpty

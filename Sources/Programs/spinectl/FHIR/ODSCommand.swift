@@ -84,11 +84,6 @@ struct ODSCommand: AsyncParsableCommand {
                 columns: ["LIST", "STATE"] + names.map { $0.uppercased() }, rows: rows,
                 json: results)
             explain(results)
-            if results.contains(where: { $0.counts?["reopened"] == nil }) {
-                complain(
-                    "the server is too old to check a file's age, or to count the organisations that it reopens"
-                )
-            }
             if dryRun { complain("dry run: nothing was written") }
         }
     }

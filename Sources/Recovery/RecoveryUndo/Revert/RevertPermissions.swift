@@ -6,7 +6,7 @@ import RecordModel
 /// What the user of a revert may write. The cluster checks each write. This check comes first, so that a revert which
 /// would be denied halfway writes nothing, and its dry run fails too.
 struct RevertPermissions {
-    /// nil while authentication is off, and if the cluster is too old to tell.
+    /// nil while authentication is off.
     private var user: (name: String, privileges: Privileges)?
 
     init(asking client: (any RecoveryRecords)?) async throws {
