@@ -14,12 +14,12 @@ extension SpineClient {
     /// One read-only request to the first endpoint, without failover or retries.
     package func inspect<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type,
-        metadata: RPCMetadata = [:], timeout: Duration
+        timeout: Duration
     ) async throws(SpineError) -> Response {
         let (connection, bytes) = (connection(0), try encode(request))
         do throws(RPCClientError) {
             let response = try await connection.unary(
-                path, bytes, metadata: metadata, timeout: timeout)
+                path, bytes, metadata: [:], timeout: timeout)
             guard let message: Response = try? decode(response) else {
                 throw RPCClientError(
                     status: RPCStatus(.internalError, "not a \(Response.protoMessageName)"),

@@ -3,8 +3,6 @@
 package struct FHIRPathEnvironment {
     /// `%resource`. The default is the resource around the context node.
     package var resource: FHIRNode?
-    /// `%rootResource`. The default is the container of a contained `%resource`, else `%resource`.
-    package var rootResource: FHIRNode?
     /// Further `%name` variables.
     package var variables: [String: FHIRPathCollection] = [:]
     /// The date-time for `now()`, `today()` and `timeOfDay()`.
@@ -30,9 +28,8 @@ package struct FHIRPathEnvironment {
     /// Receives the output of `trace()`, which is discarded without the hook.
     package var trace: ((_ name: String, _ items: FHIRPathCollection) -> Void)?
 
-    package init(resource: FHIRNode? = nil, rootResource: FHIRNode? = nil, now: Temporal? = nil) {
+    package init(resource: FHIRNode? = nil, now: Temporal? = nil) {
         self.resource = resource
-        self.rootResource = rootResource
         self.now = now
     }
 }

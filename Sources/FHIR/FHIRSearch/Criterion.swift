@@ -90,9 +90,9 @@ package struct Criterion {
 }
 
 extension SearchView {
-    func parser(_ parameter: Parameter, name: String? = nil) -> ValueParser {
+    func parser(_ parameter: Parameter) -> ValueParser {
         ValueParser(
-            name: name ?? parameter.code, id: parameter.id, bases: localBases(base), now: now,
+            name: parameter.code, id: parameter.id, bases: localBases(base), now: now,
             targets: parameter.targets, isBoolean: parameter.isBoolean, names: nameMatching,
             zone: zone, hasLocalDateTerms: hasLocalDateTerms)
     }

@@ -11,7 +11,7 @@ import TransportSecurity
 @dynamicMemberLookup
 package struct FHIRServerSettings: Sendable {
     package var database: DatabaseSettings
-    package var host: String
+    package var host: String = "127.0.0.1"
     /// 0: one that is free, which `FHIRHTTPServer.start` returns.
     package var port: Int
     /// A Unix socket to listen on instead of `host` and `port`.
@@ -54,16 +54,12 @@ package struct FHIRServerSettings: Sendable {
     package let updates = SettingsUpdates()
 
     package init(
-        rules: any ServiceRules, host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,
-        security: ServerSecurity? = nil,
-        limits: FHIRLimits = FHIRLimits(), softwareVersion: String = "unknown"
+        rules: any ServiceRules, port: Int = 0, baseURL: String? = nil,
+        softwareVersion: String = "unknown"
     ) {
         var database = DatabaseSettings(rules: rules)
-        self.host = host
         self.port = port
         database.baseURL = baseURL
-        self.security = security
-        database.limits = limits
         self.database = database
         metrics = FHIRMetrics(database)
         self.softwareVersion = softwareVersion

@@ -39,7 +39,7 @@ struct FHIRListeners {
         member.isLeftOut = { follower.notRestored.contains($0) }
         let bases = FHIRBases(
             store: store, access: access, verifier: verifier, member: member,
-            work: try work(given, store, logger: logger))
+            work: try work(given, logger: logger))
         node.addMetrics { given.metrics.text(indexes: bases.caches) + (verifier?.metrics() ?? "") }
         if let rules = given.database.rules as? NHSRules {
             node.addMetrics { rules.exceptions.metrics }
@@ -138,7 +138,7 @@ struct FHIRListeners {
     }
 
     /// The indexer and the Subscription dispatcher of a base.
-    private static func work(_ common: FHIRServerSettings, _ store: any Store, logger: Logger)
+    private static func work(_ common: FHIRServerSettings, logger: Logger)
         throws -> FHIRBases.Work
     {
         let client: HTTPHookClient

@@ -31,7 +31,7 @@ struct Evaluator {
     }
 
     var resource: FHIRNode? { environment.resource ?? context?.enclosingResource }
-    var rootResource: FHIRNode? { environment.rootResource ?? resource?.container }
+    var rootResource: FHIRNode? { resource?.container }
 
     /// Runs a further expression, on the same budget.
     mutating func run(_ steps: Steps, on item: FHIRPathValue) throws(FHIRPathError) -> Items {

@@ -19,7 +19,6 @@ enum TraceTerms {
     private static let textBytesMax = 80
     private static let id: Bytes = [Term.typeByte("Patient"), Term.traceOrdinal]
     static let namePairID: Bytes = id + [Kind.namePair.rawValue]
-    static let otherSoundID: Bytes = id + [Kind.otherSound.rawValue]
 
     /// A Patient whose id is no NHS number gets only sound terms.
     static func terms(of patient: JSONObject) -> [Bytes] {

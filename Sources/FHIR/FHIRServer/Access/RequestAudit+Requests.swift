@@ -4,8 +4,8 @@ import FHIRSearch
 
 extension RequestAudit {
     /// Notes the patients that a request, or an entry of a bundle, asks about.
-    func noteRequest(_ request: FHIRRequest, isWrite: Bool? = nil) {
-        note(PatientClues(request), isWrite: isWrite ?? request.isWrite)
+    func noteRequest(_ request: FHIRRequest) {
+        note(PatientClues(request), isWrite: request.isWrite)
         if let resource = Self.resource(request) { noteNamed(resource) }
     }
 
