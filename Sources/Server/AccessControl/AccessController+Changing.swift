@@ -19,8 +19,8 @@ extension AccessController {
                 policy.isEnabled && !snapshot.isEnabled
                 ? ClusterKey.allCases.map(\.markingAsExposed) : []
             guard
-                try await store.commit(
-                    TxnRequest(compares: [unchanged], success: [.put(put)] + marks))
+                try await store.write(
+                    TxnRequest(compares: [unchanged], success: [.put(put)] + marks), .system)
             else { continue }
             _ = await cache.reload()
             return

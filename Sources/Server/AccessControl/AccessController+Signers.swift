@@ -17,7 +17,7 @@ extension AccessController {
             old.isExposed || !onlyIfExposed
         {
             let new = try old.key().successor(at: now)
-            guard try await store.commit(kind.replacing(old, with: new)) else { continue }
+            guard try await store.write(kind.replacing(old, with: new), .system) else { continue }
             logger.notice(
                 "rotated a signing key", metadata: ["key": "\(kind)", "signer": "\(new.signer)"])
             record(decision: "RotateSigner", in: .system, "\(kind): \(new.signer)")

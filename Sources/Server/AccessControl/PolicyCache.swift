@@ -151,12 +151,11 @@ extension RequestContext {
 }
 
 extension Store {
-    /// Runs a transaction of this process's own, and returns whether its compares held.
-    func commit(_ txn: TxnRequest, to keyspace: KeyspaceID = .system) async throws(NodeError)
-        -> Bool
-    {
-        let outcome = try await submit(.operation(.txn(txn)), RequestContext.system.with(keyspace))
-            .get()
+    /// Returns whether the compares held.
+    package func write(
+        _ txn: TxnRequest, to keyspace: KeyspaceID = .system, _ context: RequestContext
+    ) async throws(NodeError) -> Bool {
+        let outcome = try await submit(.operation(.txn(txn)), context.with(keyspace)).get()
         guard
             case .operation(.txn(let result)) = try outcome.result.mapError(NodeError.refused).get()
         else {

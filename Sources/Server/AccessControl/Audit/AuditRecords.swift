@@ -175,7 +175,7 @@ package struct AuditRecords: Sendable {
         }
         compares += absent.map { Compare(range: $0, relation: .equal, target: .version(0)) }
         let txn = TxnRequest(compares: compares, success: writes)
-        if try await store.commit(txn, to: chain.keyspace) { return nil }
+        if try await store.write(txn, to: chain.keyspace, .system) { return nil }
         // This member has applied the failed transaction, and so the block that won.
         return try await store.ownRead(.probe(linearizable: false), of: chain.keyspace) {
             reader throws(RecordReadFailure) -> AuditRecords? in
@@ -194,7 +194,7 @@ package struct AuditRecords: Sendable {
             writer.writeRaw(repository.utf8)
             return .put(PutRequest(key: chain.key(mark.rawValue), value: writer.bytes))
         }
-        _ = try await store.commit(TxnRequest(success: puts), to: chain.keyspace)
+        _ = try await store.write(TxnRequest(success: puts), to: chain.keyspace, .system)
     }
 
     /// Deletes the blocks after the current floor, through this one.
@@ -206,13 +206,13 @@ package struct AuditRecords: Sendable {
         let isStored = Compare(
             range: .key(chain.key(ofBlock: block.sequence)), relation: .greater, target: .version(0)
         )
-        _ = try await store.commit(
+        _ = try await store.write(
             TxnRequest(
                 compares: [isStored],
                 success: [
                     .deleteRange(DeleteRangeRequest(range: range)),
                     .put(PutRequest(key: chain.key("floor"), value: block.encoded)),
-                ]), to: chain.keyspace)
+                ]), to: chain.keyspace, .system)
     }
 }
 

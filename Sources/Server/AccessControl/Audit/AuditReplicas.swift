@@ -149,7 +149,7 @@ package final class AuditReplicas: StoreService {
         guard !repairs.isEmpty else { return }
         let txn = TxnRequest(compares: repairs.map(\.isNeeded), success: repairs.map(\.operation))
         // Otherwise another member was first.
-        guard try await store.commit(txn, to: keyspace) else { return }
+        guard try await store.write(txn, to: keyspace, .system) else { return }
         repairedRecords.wrappingAdd(repairs.count, ordering: .relaxed)
         let names: [String] = repairs.map { String(decoding: $0.key, as: UTF8.self) }
         logger.error(

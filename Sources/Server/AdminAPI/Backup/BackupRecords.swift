@@ -164,19 +164,6 @@ extension Store {
         }
     }
 
-    /// Writes to the `system` keyspace.
-    func write(_ txn: TxnRequest, to keyspace: KeyspaceID = .system, _ context: RequestContext)
-        async throws -> Bool
-    {
-        let outcome = try await submit(.operation(.txn(txn)), context.with(keyspace)).get()
-        guard
-            case .operation(.txn(let result)) = try outcome.result.mapError(NodeError.refused).get()
-        else {
-            preconditionFailure("a transaction has another command's result")
-        }
-        return result.succeeded
-    }
-
     /// The revision at which each built-in keyspace resumed after its restore, or 0. A closed one has no entry.
     func restoreMarks(_ mode: ReadMode, _ context: RequestContext) async throws(NodeError)
         -> [KeyspaceID: Int64]

@@ -89,18 +89,10 @@ package struct BackupService: StoreService {
         return unary(type, limits: isSmall ? nil : .command()) { request, call in
             let context = call.context(.system)
             if let operation { store.auditRequest(operation, context) }
-            Task {
-                do {
-                    call.succeed(try await handle(request, context))
-                } catch {
-                    let refusal =
-                        error as? EtcdError ?? (error as? NodeError).map(EtcdError.init)
-                        ?? .precondition("\(error)")
-                    if let operation {
-                        store.auditRefusal(operation, because: refusal.message, context)
-                    }
-                    call.fail(refusal)
-                }
+            call.respond {
+                try await handle(request, context)
+            } failed: { refusal in
+                if let operation { store.auditRefusal(operation, because: refusal.message, context) }
             }
         }
     }

@@ -1,3 +1,4 @@
+import AccessControl
 import ObjectStorage
 import Primitives
 import RecordModel

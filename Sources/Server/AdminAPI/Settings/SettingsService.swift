@@ -54,15 +54,7 @@ package struct SettingsService: StoreService {
         _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Response
     ) -> RPCMethod {
         unary(type) { request, call in
-            Task {
-                do {
-                    call.succeed(try await handle(request, call.context(.system)))
-                } catch {
-                    call.fail(
-                        error as? EtcdError ?? (error as? NodeError).map { EtcdError($0) }
-                            ?? .precondition("\(error)"))
-                }
-            }
+            call.respond { try await handle(request, call.context(.system)) }
         }
     }
 

@@ -27,24 +27,24 @@ package struct ShardsService: StoreService {
     package var methods: [String: RPCMethod] {
         [
             MethodPath.Keyspaces.shards: unary(Spine_V1_ShardsRequest.self) { request, call in
-                respond(to: call) {
+                call.respond {
                     await describe(
                         try await map(named: request.name, call.context(.system)),
                         withSizes: request.withSizes)
                 }
             },
             MethodPath.Keyspaces.reshard: unary(Spine_V1_ReshardRequest.self) { request, call in
-                respond(to: call) {
+                call.respond {
                     await describe(try await reshard(request, call), withSizes: false)
                 }
             },
             MethodPath.Keyspaces.listDoubts: unary(Spine_V1_ListDoubtsRequest.self) {
                 request, call in
-                respond(to: call) { try await doubts(of: request.name, call).list() }
+                call.respond { try await doubts(of: request.name, call).list() }
             },
             MethodPath.Keyspaces.settleDoubt: unary(Spine_V1_SettleDoubtRequest.self) {
                 request, call in
-                respond(to: call) {
+                call.respond {
                     try await doubts(of: request.name, call).settle(
                         request.transaction, request.action)
                 }
@@ -60,17 +60,6 @@ package struct ShardsService: StoreService {
         }
     }
 
-    private func respond<Response: Message>(
-        to call: ServiceCall, _ body: @escaping @Sendable () async throws -> Response
-    ) {
-        Task {
-            do { call.succeed(try await body()) } catch {
-                call.fail(
-                    error as? EtcdError ?? (error as? NodeError).map { EtcdError($0) }
-                        ?? .precondition("\(error)"))
-            }
-        }
-    }
 
     /// The response of `Shards`, without sizes.
     package func shards(of name: String, _ context: RequestContext) async throws

@@ -52,6 +52,22 @@ package struct ServiceCall: Sendable {
 
     package func fail(_ error: NodeError) { fail(EtcdError(error)) }
 
+    /// Responds from a new task. An error of an unknown type becomes a failed precondition.
+    package func respond(
+        with body: @escaping @Sendable () async throws -> any SwiftProtobuf.Message,
+        failed: @escaping @Sendable (EtcdError) -> Void = { _ in }
+    ) {
+        Task {
+            do { succeed(try await body()) } catch {
+                let refusal: EtcdError =
+                    error as? EtcdError ?? (error as? NodeError).map(EtcdError.init)
+                    ?? .precondition("\(error)")
+                failed(refusal)
+                fail(refusal)
+            }
+        }
+    }
+
     /// - Returns: nil if the result is an error; the call has then failed with it.
     package func valueOrFail<Value>(_ result: Result<Value, NodeError>) -> Value? {
         switch result {
