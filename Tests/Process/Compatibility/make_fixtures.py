@@ -304,7 +304,7 @@ def make_documents(binaries: Path, scratch: Path, fixtures: Path) -> Json:
             (folder / "bucket" / key).parent.mkdir(parents=True, exist_ok=True)
             (folder / "bucket" / key).write_bytes(minio.client().get_object(Bucket=BUCKET, Key=key)["Body"].read())
     assert len(list(folder.glob("bucket/live/*/*"))) == 3, "the content is not in the bucket"
-    assert any(json.loads(path.read_text())["content"]["formatVersion"] == 5 for path in folder.glob("repository/manifests/*"))
+    assert any(json.loads(path.read_text())["content"]["formatVersion"] >= 5 for path in folder.glob("repository/manifests/*"))
     node.data.rename(folder / "data")
     shutil.rmtree(node.folder)
     archive(folder, fixtures / "documents.tar.xz", scratch, keeps_times=True)

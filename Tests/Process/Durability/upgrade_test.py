@@ -306,6 +306,10 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         assert not [node.name for node in cluster.nodes if "CORRUPT" in log(node)]
         assert not cluster.stop()
 
+    with check("the archive's format rises with the level, so that the old release cannot restore what it would misread"):
+        versions = [json.loads(path.read_text())["content"]["formatVersion"] for path in sorted(repository.glob("manifests/*.json"))]
+        assert (versions[0], versions[-1]) == (5, 6)
+
     with check("the old release's recovery point and the archive of both restore all of them"):
         restored = clusters.new(UpgradedCluster, nodes=1, flags=flags, sandbox=False)
         restored.prepare()

@@ -65,8 +65,8 @@ import Testing
         defer { writer.cancel() }
         for _ in 0..<3 { try await appendBlock() }
         try await AuditRecords.note([.copied: 3], of: .system, in: "repository", controller.store)
-        _ = try await controller.store.commit(
-            TxnRequest(success: try writes(for: damage, try await storedBlocks())))
+        _ = try await controller.store.write(
+            TxnRequest(success: try writes(for: damage, try await storedBlocks())), .system)
         let before: [Record] = try await storedBlocks()
         for _ in 0..<2 { try await appendBlock() }
         let after: [Record] = try await storedBlocks()
