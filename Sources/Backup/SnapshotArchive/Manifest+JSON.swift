@@ -13,18 +13,21 @@ extension Manifest {
 
     /// The bytes of `manifest.json`.
     var encoded: Bytes {
-        let level: [(String, JSONValue)] = needsLevelSix ? [("clusterLevel", .integer(UInt64(6)))] : []
-        return object([
-            ("format", .string(Self.format)),
-            ("formatVersion", .integer(Self.formatVersion)),
-            ("created", json(created)),
-            ("clusterId", .string(clusterID.description)),
-            ("productVersion", .string(productVersion)),
-            ("sealing", .null),
-            ("previous", .null),
-            ("keyspaces", .array(keyspaces.map(json))),
-            ("totals", json(totals)),
-        ] + level).serialized(.pretty) + [0x0A]
+        let level: [(String, JSONValue)] =
+            needsLevelSix ? [("clusterLevel", .integer(UInt64(6)))] : []
+        return object(
+            [
+                ("format", .string(Self.format)),
+                ("formatVersion", .integer(Self.formatVersion)),
+                ("created", json(created)),
+                ("clusterId", .string(clusterID.description)),
+                ("productVersion", .string(productVersion)),
+                ("sealing", .null),
+                ("previous", .null),
+                ("keyspaces", .array(keyspaces.map(json))),
+                ("totals", json(totals)),
+            ] + level
+        ).serialized(.pretty) + [0x0A]
     }
 
     /// Upper bound of what one pack adds to the manifest.

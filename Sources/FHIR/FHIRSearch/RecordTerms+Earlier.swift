@@ -54,7 +54,7 @@ extension RecordTerms {
         while !rest.isEmpty {
             let row = try RowView(taking: &rest)
             guard let type: String = ResourceKey(Bytes(row.key))?.type,
-                let record: Record = try row.decoded().record
+                case .put(let record) = try row.decoded().kind
             else { continue }
             let name = Bytes("\(type)._id".utf8)
             if !record.terms.contains(where: { $0.name == name }) { return true }

@@ -56,7 +56,8 @@ package enum ClusterKey: String, CaseIterable, Sendable {
         while true {
             if let stored = try await read(mode, from: store) { return stored }
             let put = PutRequest(key: seedKey, value: try SigningKey.generate().seed)
-            _ = try await store.write(TxnRequest(compares: [isAbsent], success: [.put(put)]), .system)
+            _ = try await store.write(
+                TxnRequest(compares: [isAbsent], success: [.put(put)]), .system)
         }
     }
 

@@ -75,7 +75,8 @@ package final class SecuredStore: Store {
     }
 
     /// Audits the denial.
-    func denied(_ denial: AccessDenial, _ keys: [KeyRange], _ context: RequestContext) -> NodeError {
+    func denied(_ denial: AccessDenial, _ keys: [KeyRange], _ context: RequestContext) -> NodeError
+    {
         let admission = context.ticket as? Admission
         var entry = AuditEntry(
             .denied, actor: admission?.principal?.name, operation: admission?.entry.name ?? "",

@@ -242,7 +242,9 @@ extension Examination {
     }
 
     mutating func checkClosedCopies() {
-        let bases: [String] = facts.scrapes.flatMap { $0.raised("spine_fhir_closed_copy", by: "base") }
+        let bases: [String] = facts.scrapes.flatMap {
+            $0.raised("spine_fhir_closed_copy", by: "base")
+        }
         for base in bases.distinct {
             report(
                 .warning, nil,

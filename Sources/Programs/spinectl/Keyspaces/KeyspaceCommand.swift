@@ -4,6 +4,7 @@ import ArgumentParser
 import Foundation
 import OperatorTools
 import RecordModel
+import RecoveryRepository
 import SpineClient
 import Surveys
 import Threading
@@ -223,7 +224,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     let eraser = MovedBaseEraser(parties[0], movedInto: moved.name)
                     try eraser.run(checking: Array(parties.dropFirst())) { count in
                         guard .now - reportedAt > .seconds(10) else { return }
-                        complain("\(count) records expunged; after an interruption, run this command again")
+                        complain(
+                            "\(count) records expunged; after an interruption, run this command again"
+                        )
                         reportedAt = .now
                     }
                 }
@@ -232,7 +235,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 try await $0.noteClosedCopy(exists: false)
             }
             try output.print(
-                columns: [], rows: [["OK", "the records of \(name) are expunged, and it stays closed"]],
+                columns: [],
+                rows: [["OK", "the records of \(name) are expunged, and it stays closed"]],
                 json: Outcome(name: name, waitingFor: []), inSnakeCase: true)
         }
     }

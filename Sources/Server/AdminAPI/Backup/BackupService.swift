@@ -92,7 +92,9 @@ package struct BackupService: StoreService {
             call.respond {
                 try await handle(request, context)
             } failed: { refusal in
-                if let operation { store.auditRefusal(operation, because: refusal.message, context) }
+                if let operation {
+                    store.auditRefusal(operation, because: refusal.message, context)
+                }
             }
         }
     }

@@ -60,7 +60,6 @@ package struct ShardsService: StoreService {
         }
     }
 
-
     /// The response of `Shards`, without sizes.
     package func shards(of name: String, _ context: RequestContext) async throws
         -> Spine_V1_ShardsResponse

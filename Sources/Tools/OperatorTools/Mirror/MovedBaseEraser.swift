@@ -13,7 +13,9 @@ package struct MovedBaseEraser {
     private var id: String { "erased-for-\(new)".prefix(TransferState.idBytesMax).description }
 
     /// - Parameter new: the name of the partitioned base.
-    package init(_ old: any TransferParty, movedInto new: String) { (self.old, self.new) = (old, new) }
+    package init(_ old: any TransferParty, movedInto new: String) {
+        (self.old, self.new) = (old, new)
+    }
 
     /// - Parameter partitions: of the new base.
     /// - Parameter progress: receives the number of keys that this run has erased.
