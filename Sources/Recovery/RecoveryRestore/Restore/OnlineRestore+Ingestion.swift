@@ -91,15 +91,21 @@ extension OnlineRestore {
     }
 }
 
-/// One attempt at a group. A part is in flight while the next is built.
+/// One attempt at a group. Parts go out one at a time and in order, while later ones are built.
 private final class PartSender {
+    private typealias Response = Spine_V1_IngestRestoreRowsResponse
+
     /// Thrown to stop the builder.
     enum End: Error { case verified, lost, indexRefused }
+
+    /// The builder makes several parts at once, and would otherwise idle until the cluster has taken them.
+    private static let partsMax = 16
 
     private let client: SpineClient
     private let workspace: Workspace
     private var request = Spine_V1_IngestRestoreRowsRequest()
-    private var inFlight: Task<Spine_V1_IngestRestoreRowsResponse, any Error>?
+    /// Each sends its part once the one before it has its response.
+    private var parts: [Task<Response, any Error>] = []
 
     init(_ client: SpineClient, keyspace: KeyspaceID, restoreID: String, _ workspace: Workspace) {
         (self.client, self.workspace) = (client, workspace)
@@ -109,26 +115,34 @@ private final class PartSender {
     func begin() async throws { try take(try await client.ingestRestoreRows(request)) }
 
     func send(_ rows: Bytes) async throws {
-        (request.rows, request.checksum) = (Data(rows), CRC32C.checksum(rows))
-        try await collect()
-        inFlight = Task { [client, request] in try await client.ingestRestoreRows(request) }
+        try await collect(leaving: Self.partsMax - 1)
+        parts.append(
+            Task { [client, request, before = parts.last] in
+                var part: Spine_V1_IngestRestoreRowsRequest = request
+                (part.rows, part.checksum) = (Data(rows), CRC32C.checksum(rows))
+                if let response = try await before?.cancellableValue {
+                    guard !response.verified, response.attempt != 0 else { return response }
+                    part.members = response.members
+                }
+                return try await client.ingestRestoreRows(part)
+            })
         request.sequence += 1
     }
 
     func finish(_ keyspace: RestoredKeyspace) async throws {
         (request.rowCount, request.digest) = (keyspace.rowCount, Data(keyspace.digest.bytes))
         try await send([])
-        try await collect()
+        try await collect(leaving: 0)
     }
 
-    /// Returns when no request is in flight.
-    func settle() async { _ = try? await inFlight?.cancellableValue }
+    /// Returns when no request is in flight. The caller has an error already.
+    func settle() async { _ = try? await parts.last?.cancellableValue }
 
-    private func collect() async throws {
-        if let response = try await inFlight.take()?.cancellableValue { try take(response) }
+    private func collect(leaving count: Int) async throws {
+        while parts.count > count { try take(try await parts.removeFirst().cancellableValue) }
     }
 
-    private func take(_ response: Spine_V1_IngestRestoreRowsResponse) throws(End) {
+    private func take(_ response: Response) throws(End) {
         for problem in response.problems {
             workspace.warn(
                 "keyspace \(request.keyspace): a replica is left out, and will copy the rows from the others: \(problem)"

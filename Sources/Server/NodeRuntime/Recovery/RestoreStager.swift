@@ -26,30 +26,56 @@ final class RestoreStager: NodeComponent {
         let done: CheckedContinuation<Outcome, Never>
     }
 
-    /// Compresses and writes a part while the next one is received and checked.
-    private final class PartWriter: Sendable {
-        /// `wait` orders the writes, and a check touches nothing that a write does.
+    /// Compresses and writes parts while later ones are received and checked. For one thread.
+    private final class PartWriter {
+        /// At the end of each table file, the writer waits for the disk and reads the file back.
+        static let partsMax = 32
+
+        /// A check touches nothing that a write does.
         private struct Handover: @unchecked Sendable { let rows: StagedRestore.CheckedRows }
 
-        private let thread = Mutex<DedicatedThread?>(nil)
-        private let failure = Mutex<RecordStoreError?>(nil)
+        private let parts = Mailbox<Handover>(capacity: partsMax)
+        private let results = Mailbox<RecordStoreError?>(capacity: partsMax)
+        private let thread: DedicatedThread
+        private var unwritten: Int = 0
+        private var failure: RecordStoreError?
 
-        /// Only after `wait`.
-        func start(_ rows: StagedRestore.CheckedRows) {
-            let handover = Handover(rows: rows)
-            let started = DedicatedThread(name: "spine-tables") { self.write(handover.rows) }
-            thread.withLock { $0 = started }
-        }
-
-        func wait() throws(RecordStoreError) {
-            thread.withLock { $0.take() }?.join()
-            if let error = failure.withLock({ $0 }) { throw error }
-        }
-
-        private func write(_ rows: StagedRestore.CheckedRows) {
-            do throws(RecordStoreError) { try rows.write() } catch {
-                failure.withLock { $0 = error }
+        init() {
+            thread = DedicatedThread(name: "spine-tables") { [parts, results] in
+                var (batch, failure): ([Handover], RecordStoreError?) = ([], nil)
+                while parts.take(into: &batch, until: nil) {
+                    while !batch.isEmpty {
+                        do throws(RecordStoreError) {
+                            // The rows hold the staged files, so they are released before the result is known.
+                            let part: Handover = batch.removeFirst()
+                            if failure == nil { try part.rows.write() }
+                        } catch {
+                            failure = error
+                        }
+                        results.postRegardless(failure)
+                    }
+                }
             }
+        }
+
+        func start(_ rows: StagedRestore.CheckedRows) {
+            unwritten += 1
+            parts.postRegardless(Handover(rows: rows))
+        }
+
+        /// - Throws: the first error of a write so far.
+        func wait(leaving count: Int = 0) throws(RecordStoreError) {
+            var taken: [RecordStoreError?] = results.takeAll()
+            repeat {
+                unwritten -= taken.count
+                failure = failure ?? taken.last ?? nil
+            } while unwritten > count && results.take(into: &taken, until: nil)
+            if let failure { throw failure }
+        }
+
+        func stop() {
+            parts.close()
+            thread.join()
         }
     }
 
@@ -116,14 +142,20 @@ final class RestoreStager: NodeComponent {
         var staged: StagedRestore?
         let writer = PartWriter()
         // The engine may be closed once this thread has ended.
-        defer { try? writer.wait() }
+        defer { writer.stop() }
         var next: UInt64 = 0
         // A receipt or a failure is final, and is also the response to a repeated part.
         var outcome = Outcome.success(nil)
         var works: [Work] = []
         while mailbox.take(into: &works, until: monotonicNanoseconds() + Self.interval) {
             for work in works {
+                var done: CheckedContinuation<Outcome, Never>? = work.done
                 if case .success(nil) = outcome, work.part.sequence >= next {
+                    // The next part travels while this one is checked, and gets its failure. The first part shows at
+                    // once whether files can be created.
+                    if next > 0, work.part.sequence == next, work.part.digest.isEmpty {
+                        done.take()?.resume(returning: outcome)
+                    }
                     outcome =
                         work.part.sequence == next
                         ? take(work.part, &staged, writer, store) : .failure(Self.lost)
@@ -133,7 +165,7 @@ final class RestoreStager: NodeComponent {
                     try? writer.wait()
                     staged = nil
                 }
-                work.done.resume(returning: outcome)
+                done?.resume(returning: outcome)
             }
             if !Self.isStaging(store, index) { mailbox.close() }
         }
@@ -154,15 +186,15 @@ final class RestoreStager: NodeComponent {
             }
             guard let staged else { return .failure(Self.lost) }
             let checked = try staged.check(PackedRows(rows))
-            try writer.wait()
+            try writer.wait(leaving: PartWriter.partsMax - 1)
             guard gauge.admitsRestore(of: store.group, bytes: rows.count) else {
                 return .failure(.noSpace)
             }
             guard let digest = LogicalDigest(bytes: Bytes(part.digest)) else {
-                // The first part shows at once whether files can be created.
                 if part.sequence == 0 { try checked.write() } else { writer.start(checked) }
                 return .success(nil)
             }
+            try writer.wait()
             try checked.write()
             receipt = try staged.seal(rowCount: part.rowCount, digest: digest)
         } catch {
