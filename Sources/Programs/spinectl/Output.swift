@@ -25,8 +25,8 @@ struct OutputOptions: ParsableArguments {
     }
 
     /// Prints a table of one row, without headings.
-    func print(line cells: String..., json: some Encodable) throws {
-        try print(columns: [], rows: [cells], json: json)
+    func print(line cells: String..., json: some Encodable, inSnakeCase: Bool = false) throws {
+        try print(columns: [], rows: [cells], json: json, inSnakeCase: inSnakeCase)
     }
 
     /// The text that `print` writes. Every line ends with a line feed.
