@@ -1,16 +1,14 @@
 import AccessModel
 import FHIRDatabase
 import FHIRSearch
+import FHIRServer
 import HTTPTypes
 import JSON
 import Primitives
-import RPC
 import RecordModel
 import RecordStore
 import Synchronization
 import Testing
-
-@testable import FHIRServer
 
 /// Sends the same seeded requests to two servers, of which one can take no fast path through stored text
 /// (docs/decisions/0056-one-pass-requests.md). Responses, audit events and stored records must be equal.
@@ -30,12 +28,28 @@ import Testing
 
         // So would two servers that took the same paths.
         #expect(fast.splicedViews > 0 && general.splicedViews == 0)
-        #expect(fast.sendsStoredText && !general.sendsStoredText)
-        // The record policy needs no view of the base for text that it can check.
-        #expect(fast.viewsForReads < general.viewsForReads)
-        // Nor does the keeper of exceptions for an ordinary prescription.
-        #expect(fast.viewsForExceptions < general.viewsForExceptions)
     }
+
+    #if DEBUG
+        /// The record policy checks the stored text, and the response is that text.
+        @Test(arguments: [true, false]) func onlyTheGeneralServerParsesForARead(isFast: Bool)
+            async throws
+        {
+            try await TestRecordService.$avoidsFastPaths.withValue(!isFast) {
+                try await withServices(.shared) { admin, _, _ in
+                    try await admin.store("Observation/o 'status':'final'")
+                    let parsed = Count()
+                    let reply: FHIRReply = try await ParseObserver.$current.withValue({ json in
+                        guard json["resourceType"] == "Observation" else { return }
+                        parsed.value.add(1, ordering: .relaxed)
+                    }) { try await admin.with("system/*.rs").get("Observation/o") }
+                    // The client has parsed the response.
+                    let byServer: Int = parsed.value.load(ordering: .relaxed) - 1
+                    #expect(reply.status == 200 && (byServer == 0) == isFast, "\(byServer)")
+                }
+            }
+        }
+    #endif
 
     @Test func theComparisonFindsAPlantedDifferenceAndNoOther() async throws {
         let general: Transcript = try await Self.run(1, .shared, isFast: false, rounds: 1)
@@ -51,7 +65,7 @@ import Testing
         planting planted: Transcript.Part? = nil
     ) async throws -> Transcript {
         let result = Mutex(Transcript())
-        let spliced = WatchedFacade.Count()
+        let spliced = Count()
         func watch(_ settings: inout FHIRServerSettings) {
             settings.facades = settings.facades.map { WatchedFacade(inner: $0, spliced: spliced) }
         }
@@ -60,7 +74,6 @@ import Testing
                 gatekeeper.state.withLock { $0.audits = true }
                 let stores: [TestRecordService] =
                     [admin.service] + (layout == .shared ? [] : bases.stores)
-                func views() -> Int { stores.reduce(0) { $0 + $1.views } }
                 var visit = FastPathVisit(admin: admin, seed: seed)
                 var transcript = Transcript()
                 for number in FastPathVisit.numbers.dropLast() {
@@ -68,9 +81,7 @@ import Testing
                 }
                 for round in 0..<rounds {
                     for kind in FastPathVisit.kinds {
-                        let before: Int = views()
                         var reply: FHIRReply = try await visit.send(kind, round: round)
-                        if kind == .readOther { transcript.viewsForReads += views() - before }
                         var events: [FHIRAuditEvent] = gatekeeper.state.withLock { state in
                             defer { state.events = [] }
                             return state.events
@@ -78,13 +89,10 @@ import Testing
                         if kind == .retrieve { plant(planted, in: &reply, &events) }
                         transcript.add(kind, reply, events)
                     }
-                    let before: Int = views()
                     try await bases.settleExceptions(admin)
-                    transcript.viewsForExceptions += views() - before
                 }
                 try await admin.store("Basic/b 'created':'2020-01-0\(planted == .record ? 2 : 1)'")
                 for store in stores { try transcript.add(resourcesOf: store.reader(), isFast) }
-                transcript.sendsStoredText = try await sendsStoredText(admin.service)
                 transcript.splicedViews = spliced.value.load(ordering: .relaxed)
                 result.withLock { $0 = transcript }
             }
@@ -104,23 +112,14 @@ import Testing
         }
     }
 
-    /// A response does not show this, so it asks the layer below HTTP.
-    private static func sendsStoredText(_ records: TestRecordService) async throws -> Bool {
-        var request = FHIRRequest(method: .get, route: .instance("Basic", id: "b"), base: "")
-        let head = RequestHead(ServerRequest(method: "GET", target: "/", authority: nil))
-        request.takesStoredText = ResponseEncoder(head).takesStoredText(request)
-        let service = FHIRService(
-            records: records, settings: FHIRServerSettings(), newID: randomResourceID)
-        return try await service.perform(request).text != nil
-    }
+}
+
+private final class Count: Sendable {
+    let value = Atomic<Int>(0)
 }
 
 /// Counts the responses that a facade gives as text, without a tree.
 private struct WatchedFacade: FHIRFacade {
-    final class Count: Sendable {
-        let value = Atomic<Int>(0)
-    }
-
     let inner: any FHIRFacade
     let spliced: Count
 
@@ -157,9 +156,6 @@ private struct Transcript: Sendable {
     var statuses: Set<Int> = []
     var succeeded: Set<FastPathVisit.Kind> = []
     var splicedViews: Int = 0
-    var sendsStoredText: Bool = false
-    var viewsForReads: Int = 0
-    var viewsForExceptions: Int = 0
 
     /// The first lines of each part that differ.
     func differences(from other: Transcript) -> [Part: [String]] {

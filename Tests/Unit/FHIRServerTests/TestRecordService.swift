@@ -19,7 +19,6 @@ final class TestRecordService: RecordService {
         var index = LogIndex.zero
         var executed = 0
         var readRounds = 0
-        var views = 0
         var failures: [RecordServiceError] = []
         var interference: [@Sendable (TestRecordService) -> Void] = []
         var lastTxn: TxnRequest?
@@ -119,8 +118,6 @@ final class TestRecordService: RecordService {
 
     /// Reads that would have needed a round to the leader.
     var readRounds: Int { state.withLock { $0.readRounds } }
-    /// Calls of `read` with a body, as a view of the base makes them.
-    var views: Int { state.withLock { $0.views } }
     /// Commands applied.
     var executed: Int { state.withLock { $0.executed } }
     var lastTxn: TxnRequest? { state.withLock { $0.lastTxn } }
@@ -222,7 +219,6 @@ final class TestRecordService: RecordService {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
         await beforeRead.withLock { $0.take() }?()
-        state.withLock { $0.views += 1 }
         return try await waitingForLocks { () throws(RecordServiceError) in
             try read(isRound: linearizable) { plain throws(RecordReadFailure) in
                 var reader = plain

@@ -167,7 +167,11 @@ import WireProtocol
                     try await client.unary(
                         path, ByteBuffer(bytes: request.serializedBytes() as Bytes))
                 }
-                #expect(found.map { "\($0)" } == "\(expected)")
+                // The records API has etcd's status codes, but its own messages.
+                let whole: String = "\(expected)"
+                let start: String =
+                    path == MethodPath.KV.range ? whole : String(whole.prefix { $0 != " " })
+                #expect(found.map { "\($0)" }?.hasPrefix(start) == true, "\(path)")
             }
             return "refused"
         }
