@@ -241,7 +241,7 @@ def test_partitions_move_and_are_archived_afterwards(site):
         assert "group snapshot installed" in log(first) and "corrupt" not in log(first)
     cluster.nodes.remove(storage)
     wait_archived(site.ctl, cluster, PATIENCE)
-    with site.restored(repository, "--latest") as restored:
+    with site.restored(repository, "--latest", "--allow-unencrypted") as restored:
         eventually("the base", lambda: http("GET", restored.nodes[0].fhir + "-past/Patient?family=a")[0] == 200)
         assert searches(restored.nodes[0], "-past") == expected
 
