@@ -31,8 +31,9 @@ import Testing
     }
 
     #if DEBUG
-        /// The record policy checks the stored text, and the response is that text.
-        @Test(arguments: [true, false]) func onlyTheGeneralServerParsesForARead(isFast: Bool)
+        /// The record policy checks the stored text, and the response is that text. Only the lookup of the patients
+        /// with notices parses it.
+        @Test(arguments: [true, false]) func onlyTheFastServerParsesOnceForARead(isFast: Bool)
             async throws
         {
             try await TestRecordService.$avoidsFastPaths.withValue(!isFast) {
@@ -45,7 +46,9 @@ import Testing
                     }) { try await admin.with("system/*.rs").get("Observation/o") }
                     // The client has parsed the response.
                     let byServer: Int = parsed.value.load(ordering: .relaxed) - 1
-                    #expect(reply.status == 200 && (byServer == 0) == isFast, "\(byServer)")
+                    #expect(
+                        reply.status == 200 && (isFast ? byServer == 1 : byServer > 1),
+                        "\(byServer)")
                 }
             }
         }
