@@ -95,6 +95,12 @@ final class ByteStream {
             throw ToolError(
                 "the file exceeds \(bytesMax >> 20) MiB, the limit in \(encoding.rawValue)")
         }
+        // Every byte is a character of Windows-1252, so the decoder would garble the names in a UTF-8 file.
+        if encoding == .windows1252, bytes.contains(where: { $0 > 0x7F }),
+            TextFile.fault(in: bytes) == nil
+        {
+            throw ToolError("the file is UTF-8, and not windows-1252; give it without --encoding")
+        }
         do { return try TextFile.decode(bytes, as: encoding) } catch {
             throw ToolError("the file \(error)\(encoding == .utf8 ? ", or give --encoding" : "")")
         }

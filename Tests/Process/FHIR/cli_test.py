@@ -267,6 +267,10 @@ def test_import_takes_another_encoding_only_from_the_option(tool, server):
         assert got["imported"] == 0 and name in str(got) and "--encoding" in str(got), got
         assert tool("import", name, "--encoding", option)["imported"] == 1
         assert read(server, f"Patient/{option}")["name"] == person["name"]
+    for encoding in ("utf-8", "utf-8-sig"):
+        name = tool.write("saved.ndjson", json.dumps(person | {"id": encoding}, ensure_ascii=False).encode(encoding))
+        got = tool("import", name, "--encoding", "windows-1252", code=1)
+        assert got["imported"] == 0 and "is UTF-8, and not windows-1252" in str(got), got
 
 
 def test_import_reports_unusable_input(tool):
