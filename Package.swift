@@ -403,7 +403,8 @@ let package = Package(
         .target(
             name: "RecoveryRestore",
             dependencies: [
-                "EarlierTerms", "AccessModel", "BackupRepository", "BoltFile", "Cryptography",
+                "NHSRecords", "EarlierTerms", "AccessModel", "BackupRepository", "BoltFile",
+                "Cryptography",
                 "FHIRCore",
                 "FHIRSearch", "FHIRValidation", "JSON", "MultiRaft", "NodeRuntime", "ObjectStorage",
                 "OperatorTools", "OutgoingHTTP", "Primitives", "RecordModel", "RecordStore",

@@ -180,6 +180,8 @@ class Stored:
                 assert response.status == status, response
 
     def restore(self, *words):
+        # The restore must find the services' bases without the source's flags.
+        self.flags = [word for before, word in zip(["", *self.flags], self.flags) if not before.endswith("-base") and not word.endswith("-base")]
         self.cluster = self.new(nodes=1)
         (node,) = self.cluster.nodes
         node.folder.mkdir()
@@ -246,3 +248,12 @@ def test_the_repository_of_a_secured_cluster_restores(clusters, version, moment)
     for role in roles:
         stored.cluster.ok("user", "grant-role", "root", role, *stored.login)
     stored.expect_answers(node, moment)
+
+
+def test_an_online_restore_finds_the_bases_that_a_backup_does_not_state(clusters):
+    stored = Stored(clusters, "0.3.0", is_secured=True)
+    cluster = clusters.serving(nodes=1, sandbox=False)
+    cluster.ok("backup", "restore", stored.folder / "repository", "--latest", "--identity", stored.folder / "identity.txt",
+               "--admin-password-file", stored.folder / "pw")
+    settings = {each["name"]: each["value"] for each in cluster.json("settings", "list", *stored.login)["settings"]}
+    assert [settings[f"{service}-base"] for service in ("eps", "scr", "pds", "nrl")] == ["fhir-gp", "fhir-gp", "fhir", "fhir"]

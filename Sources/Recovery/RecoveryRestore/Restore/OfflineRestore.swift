@@ -46,6 +46,7 @@ package struct OfflineRestore {
             throw ClusterSettings.clearRestoreRefusal(remedy: "give --encryption-key-file")
         }
         let scope = try RestoreScope(source, dropsEncryption: dropsEncryption)
+        try await scope.findServiceBases(workspace)
         scope.announce(to: workspace)
         var created: [KeyspaceID: Int] = [:]
         for keyspace in scope.keyspaces { created[keyspace.id] = keyspace.replicas }

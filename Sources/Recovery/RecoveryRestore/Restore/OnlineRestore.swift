@@ -93,6 +93,7 @@ package final class OnlineRestore {
                 !cluster.parts.contains { $0.keyspace == group.whole.name && !$0.isProvisional }
             }
         } else {
+            try await scope.findServiceBases(workspace)
             setup = (scope.closed, scope.settings)
             scope.announce(to: workspace)
         }

@@ -13,7 +13,7 @@ final class RestoreScope: RestoreSource {
     let maps: [ShardMap]
     /// The built-in keyspaces and shards that exist after the restore, but that it does not fill.
     let closed: [KeyspaceID]
-    let settings: ClusterSettings?
+    var settings: ClusterSettings?
 
     var id: String { source.id }
     var cluster: ClusterID? { source.cluster }
