@@ -308,7 +308,21 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
 
     with check("the archive's format rises with the level, so that the old release cannot restore what it would misread"):
         versions = [json.loads(path.read_text())["content"]["formatVersion"] for path in sorted(repository.glob("manifests/*.json"))]
-        assert (versions[0], versions[-1]) == (5, 6)
+        # 0.5.0 writes the lowest version that can hold a manifest.
+        assert (versions[0], versions[-1]) == (2 if released else 5, 6)
+
+    if released:
+        with check("the old release still restores its own recovery point from that repository"):
+            earlier = clusters.new(UpgradedCluster, nodes=1, flags=flags, sandbox=False)
+            earlier.prepare()
+            earlier.use(*old)
+            earlier.nodes[0].folder.mkdir()
+            earlier.ctl("root").ok("backup", "restore", repository, "--point", first_point, *trust,
+                                   "--data-dir", earlier.nodes[0].data, "--encryption-key-file", earlier.encryption_key,
+                                   "--admin-password-file", earlier.password_file("root"))
+            earlier.start()
+            earlier.wait_serving()
+            assert not earlier.stop()
 
     with check("the old release's recovery point and the archive of both restore all of them"):
         restored = clusters.new(UpgradedCluster, nodes=1, flags=flags, sandbox=False)
