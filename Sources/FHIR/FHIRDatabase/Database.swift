@@ -192,7 +192,7 @@ package struct Database: Sendable {
     /// Random pauses make concurrent writers of one resource take turns, instead of all failing but one in each round.
     ///
     /// - Parameter retries: nil for `conflictRetriesMax`.
-    /// - Throws: 409 when the retries are used up.
+    /// - Throws: `conflicting` when the retries are used up.
     @_semantics("optimize.sil.specialize.generic.never")
     package func transact<Value>(retries: Int? = nil, _ attempt: () async throws -> Value?)
         async throws(FHIRFailure) -> Value

@@ -7,9 +7,38 @@ import JSON
 import RecordModel
 import WireProtocol
 
-/// Why a request is not answered as asked: an HTTP status and what its OperationOutcome says.
+/// What went wrong with a request, and what its OperationOutcome says. `FHIRServer` chooses the HTTP status.
 /// Diagnostics name ids, parameters and places. Those of validation also quote the resource, so they are never logged.
 package struct FHIRFailure: Error, Sendable {
+    package enum Kind: Hashable, Comparable, Sendable {
+        /// The request cannot be understood, or asks for something that is not supported.
+        case invalidRequest
+        case unauthenticated
+        /// The caller's scopes or the record policy forbid it.
+        case denied
+        /// The request's target does not exist, or is concealed from the caller.
+        case missing
+        /// The stored records or a concurrent write stand in the way.
+        case conflicting
+        /// The resource or the revision has been deleted, erased or compacted.
+        case noLongerKept
+        /// A condition that the caller has set does not hold.
+        case unmetCondition
+        case oversized
+        /// The request is understood, and its content breaks a rule.
+        case brokenRule
+        case overQuota
+        /// A record is damaged, or the program has a bug.
+        case fault
+        /// Nothing was done, and the same request may succeed later.
+        case unavailable
+        /// The write may or may not have been applied.
+        case outcomeUnknown
+        case noSpace
+        /// A layer above the database has refused the request, with a number that only that layer interprets.
+        case foreign(Int)
+    }
+
     /// `http://hl7.org/fhir/issue-type`, those that are used here.
     package enum IssueCode: String, Sendable {
         case invalid, structure, required, value, processing, duplicate, deleted, conflict
@@ -35,14 +64,14 @@ package struct FHIRFailure: Error, Sendable {
     }
 
     package var cause: Cause?
-    package var status: Int
+    package var kind: Kind
     package var code: IssueCode
     package var diagnostics: String
     /// FHIRPath of the element that it is about.
     package var expression: String?
-    /// The version that a 410 tells of.
+    /// The version that deleted the resource.
     package var version: Revision?
-    /// Methods that a 405 names.
+    /// The methods that the URL allows instead.
     package var allow: [String] = []
     package var retryAfterSeconds: Int?
     /// The store did not respond, and nothing was done.
@@ -62,10 +91,10 @@ package struct FHIRFailure: Error, Sendable {
     var neededPartition: Int?
 
     package init(
-        _ status: Int, _ code: IssueCode, _ diagnostics: String, expression: String? = nil,
+        _ kind: Kind, _ code: IssueCode, _ diagnostics: String, expression: String? = nil,
         version: Revision? = nil, allow: [String] = [], retryAfterSeconds: Int? = nil
     ) {
-        self.status = status
+        self.kind = kind
         self.code = code
         self.diagnostics = diagnostics
         self.expression = expression
@@ -78,26 +107,27 @@ package struct FHIRFailure: Error, Sendable {
         switch error {
         case .unavailable(let reason):
             self.init(
-                503, .transient, "Not done, try again later: \(reason)", retryAfterSeconds: 1)
+                .unavailable, .transient, "Not done, try again later: \(reason)",
+                retryAfterSeconds: 1)
             isStoreUnavailable = true
         case .outcomeUnknown(let reason):
             self.init(
-                504, .timeout,
+                .outcomeUnknown, .timeout,
                 "The outcome is unknown: the write may or may not have been applied (\(reason)). "
                     + "Read the resource before writing again.")
         case .tooLarge(let bytes, let limit):
             self.init(
-                413, .tooLong,
+                .oversized, .tooLong,
                 "The write is too large: it has \(bytes) bytes, and the limit is \(limit). Send fewer or smaller resources"
             )
         case .refused(.restoring(RestoreProgress.notRestoredID)):
             self.init(
-                503, .transient,
+                .unavailable, .transient,
                 "The base is unavailable, because it was not restored. An operator must restore it first",
                 retryAfterSeconds: 60)
         case .refused(.restoring):
             self.init(
-                503, .transient,
+                .unavailable, .transient,
                 "The base is unavailable while a recovery point is being restored. Try again later",
                 retryAfterSeconds: 10)
         case .refused(.indexRestoring):
@@ -108,7 +138,7 @@ package struct FHIRFailure: Error, Sendable {
                 ))
         case .refused(.closed):
             self.init(
-                503, .transient,
+                .unavailable, .transient,
                 "This base is closed, because it is the source or target of a mirror or of a move into partitions. Use the active copy, or try again after the move",
                 retryAfterSeconds: 1)
             cause = .closed
@@ -120,26 +150,26 @@ package struct FHIRFailure: Error, Sendable {
                 ))
         case .refused(.tooManyChanges):
             self.init(
-                503, .transient,
+                .unavailable, .transient,
                 "The search failed because too many records changed while it ran. Try again, or narrow the search",
                 retryAfterSeconds: 1)
         case .refused(.compacted), .refused(.futureRevision):
             self.init(
-                410, .notFound,
+                .noLongerKept, .notFound,
                 "The revision that the request reads is no longer available: start again from the first page"
             )
         case .refused(.changeTooLarge(let limit)):
             self.init(
-                413, .tooLong,
+                .oversized, .tooLong,
                 "The write is too large: its changes exceed \(limit) bytes. Split it into smaller requests"
             )
         case .refused(.noSpace):
             self.init(
-                507, .noStore,
+                .noSpace, .noStore,
                 "The write was refused because a member has no space left. Reads and deletions still work. An operator must free or add disk space"
             )
         case .refused(let refusal):
-            self.init(500, .exception, "Refused by the record store: \(refusal)")
+            self.init(.fault, .exception, "Refused by the record store: \(refusal)")
         }
     }
 
@@ -149,33 +179,35 @@ package struct FHIRFailure: Error, Sendable {
         case let failure as FHIRFailure: self = failure
         case let error as SearchError:
             switch error.kind {
-            case .invalid: self.init(400, .value, error.message)
-            case .unsupported, .unindexed: self.init(400, .notSupported, error.message)
-            case .tooCostly: self.init(400, .tooCostly, error.message)
+            case .invalid: self.init(.invalidRequest, .value, error.message)
+            case .unsupported, .unindexed: self.init(.invalidRequest, .notSupported, error.message)
+            case .tooCostly: self.init(.invalidRequest, .tooCostly, error.message)
             case .indexing:
                 self.init(
-                    503, .transient, error.message, retryAfterSeconds: 5)
-            case .expired: self.init(410, .tooCostly, error.message)
-            case .damaged: self.init(500, .exception, error.message)
+                    .unavailable, .transient, error.message, retryAfterSeconds: 5)
+            case .expired: self.init(.noLongerKept, .tooCostly, error.message)
+            case .damaged: self.init(.fault, .exception, error.message)
             case .forbidden: self = .insufficientScope(error.message)
             }
         case let error as TerminologyError:
-            let status = error.kind == .notFound ? 404 : error.kind == .tooCostly ? 422 : 400
-            self.init(status, IssueCode(rawValue: error.kind.rawValue) ?? .invalid, error.message)
+            let kind: Kind =
+                error.kind == .notFound
+                ? .missing : error.kind == .tooCostly ? .brokenRule : .invalidRequest
+            self.init(kind, IssueCode(rawValue: error.kind.rawValue) ?? .invalid, error.message)
         case let error as PatchError:
             switch error.kind {
-            case .malformed: self.init(400, .structure, error.message)
-            case .notApplicable: self.init(422, .processing, error.message)
-            case .testFailed: self.init(409, .conflict, error.message)
-            case .tooCostly: self.init(422, .tooCostly, error.message)
+            case .malformed: self.init(.invalidRequest, .structure, error.message)
+            case .notApplicable: self.init(.brokenRule, .processing, error.message)
+            case .testFailed: self.init(.conflicting, .conflict, error.message)
+            case .tooCostly: self.init(.brokenRule, .tooCostly, error.message)
             }
-        default: self.init(422, .processing, "\(error)")
+        default: self.init(.brokenRule, .processing, "\(error)")
         }
     }
 
     package static func contended(attempts: Int) -> FHIRFailure {
         var failure = FHIRFailure(
-            409, .conflict,
+            .conflicting, .conflict,
             "The write was not applied: concurrent writes changed the resources that it depends on "
                 + "\(attempts) times in a row. Try again")
         failure.isContended = true
@@ -192,7 +224,7 @@ package struct FHIRFailure: Error, Sendable {
 
     package static func notUTF8(_ subject: String) -> FHIRFailure {
         FHIRFailure(
-            400, .value,
+            .invalidRequest, .value,
             "\(subject) is not valid UTF-8. Send it as UTF-8; in a URL, a form or If-None-Exist, write Ü as %C3%9C"
         )
     }

@@ -183,7 +183,8 @@ import WireProtocol
         let gatekeeper = AccessGatekeeper(access: controller, verifier: nil)
         @Sendable func fhirStatus(isWrite: Bool) async -> Int? {
             let event = FHIRAuditEvent(
-                interaction: "read", isWrite: isWrite, isDenied: false, status: 200, resources: [],
+                interaction: "read", isWrite: isWrite, isDenied: false, outcome: .done,
+                resources: [],
                 patients: ["ada"])
             return await gatekeeper.record(
                 event, FHIRAdmission(actor: "root", grant: .unrestricted)

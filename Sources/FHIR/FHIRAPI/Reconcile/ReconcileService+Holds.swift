@@ -47,7 +47,7 @@ extension ReconcileService {
                 holds.count <= RecoveryHold.batchMax
             else {
                 throw FHIRFailure(
-                    400, .value,
+                    .invalidRequest, .value,
                     "the request must have at most \(RecoveryHold.batchMax) holds, each with its own key $hold/Type/id/REVISION"
                 )
             }

@@ -29,7 +29,8 @@ extension Database {
         if let reason {
             do { try Self.checkEmergency(reason, access) } catch {
                 let denial = FHIRAuditEvent(
-                    interaction: "emergency", isWrite: false, isDenied: true, status: error.status,
+                    interaction: "emergency", isWrite: false, isDenied: true,
+                    outcome: .failed(error.kind),
                     resources: [], patients: request.patients())
                 await FHIRCaller(
                     peer: request.peer, requestID: request.requestID, admission: admission
@@ -104,7 +105,8 @@ extension Database {
         }
         guard reason.utf8.count <= 200, reason.count(where: \.isLetter) >= 2 else {
             throw FHIRFailure(
-                400, .value, "X-Emergency-Reason must state the reason, in 2 letters to 200 bytes")
+                .invalidRequest, .value,
+                "X-Emergency-Reason must state the reason, in 2 letters to 200 bytes")
         }
     }
 
@@ -120,11 +122,12 @@ extension Database {
         if ids.count == 1, let id = ids.first { return .success(id) }
         _ = await gatekeeper.record(
             FHIRAuditEvent(
-                interaction: "unknown", isWrite: false, isDenied: true, status: 403, resources: [],
+                interaction: "unknown", isWrite: false, isDenied: true, outcome: .failed(.denied),
+                resources: [],
                 patients: ids.union([number] + request.patients().prefix(4)).sorted()), admission)
         return .failure(
             FHIRFailure(
-                403, .forbidden,
+                .denied, .forbidden,
                 ids.isEmpty
                     ? "No Patient in this base has the token's NHS number as its only current one"
                     : "Several Patients in this base have the token's NHS number, so its record is withheld until they are merged"

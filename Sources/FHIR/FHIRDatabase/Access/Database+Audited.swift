@@ -32,10 +32,11 @@ extension Database {
         do { value = try await body(acting(for: access, audit: step)) } catch {
             let failure = FHIRFailure(wrapping: error)
             _ = await step?.flush(
-                interaction, isWrite: true, status: failure.status, isFirst: false)
+                interaction, isWrite: true, outcome: .failed(failure.kind), isFirst: false)
             throw failure
         }
-        if let failure = await step?.flush(interaction, isWrite: true, status: 200, isFirst: false)
+        if let failure = await step?.flush(
+            interaction, isWrite: true, outcome: .done, isFirst: false)
         {
             throw failure
         }
@@ -45,5 +46,10 @@ extension Database {
 
 extension FHIRFailure {
     /// The same request may succeed later.
-    package var isTransient: Bool { isContended || [429, 503, 504].contains(status) }
+    package var isTransient: Bool {
+        isContended || [.overQuota, .unavailable, .outcomeUnknown].contains(kind)
+    }
+
+    /// The request or the records are the cause, and not the state of the cluster.
+    var isResult: Bool { ![.fault, .unavailable, .outcomeUnknown, .noSpace].contains(kind) }
 }

@@ -134,15 +134,11 @@ package struct FHIRAdmission: Sendable {
 /// A gatekeeper's refusal.
 package struct FHIRDenial: Error, Equatable, Sendable {
     package enum Kind: Equatable, Sendable {
-        /// 401, with `WWW-Authenticate`.
         case unauthenticated
-        /// 403.
         case forbidden
-        /// 429.
         case throttled(retryAfterSeconds: Int)
-        /// 503.
         case unavailable
-        /// 504: a write's audit entry is not durable yet.
+        /// A write's audit entry is not durable yet.
         case unrecorded
     }
 
@@ -156,14 +152,24 @@ package struct FHIRDenial: Error, Equatable, Sendable {
     }
 }
 
+/// How an audited request has ended.
+package enum FHIROutcome: Hashable, Comparable, Sendable {
+    case done
+    /// A success with a number that only the layer above the database interprets.
+    case doneAs(Int)
+    case failed(FHIRFailure.Kind)
+
+    var isFailure: Bool { if case .failed = self { true } else { false } }
+}
+
 /// Reads, writes or denials of one request. It holds identifiers, never contents or search values.
 package struct FHIRAuditEvent: Equatable, Sendable {
     /// A code of R4's `restful-interaction`, `bundle`, or an operation such as `$everything`.
     package var interaction: String
     package var isWrite: Bool
-    /// The scopes did not allow it. The status is 403, or 404 where 403 would reveal that a resource exists.
+    /// The scopes did not allow it. The failure is `denied`, or `missing` where that would reveal that a resource exists.
     package var isDenied: Bool
-    package var status: Int
+    package var outcome: FHIROutcome
     /// `Type/id` of the resources that were returned, changed or asked for in vain, sorted.
     package var resources: [String]
     /// The ids of the patients that the request asked about, and of those whose records hold the resources, sorted.
@@ -180,11 +186,12 @@ package struct FHIRAuditEvent: Equatable, Sendable {
     package var emergencyReason: String?
 
     package init(
-        interaction: String, isWrite: Bool, isDenied: Bool, status: Int, resources: [String],
+        interaction: String, isWrite: Bool, isDenied: Bool, outcome: FHIROutcome,
+        resources: [String],
         patients: [String]
     ) {
         (self.interaction, self.isWrite, self.isDenied) = (interaction, isWrite, isDenied)
-        (self.status, self.resources, self.patients) = (status, resources, patients)
+        (self.outcome, self.resources, self.patients) = (outcome, resources, patients)
     }
 }
 
@@ -193,18 +200,18 @@ extension FHIRFailure {
     package init(_ denial: FHIRDenial, hasCredentials: Bool = true) {
         switch denial.kind {
         case .unauthenticated:
-            self.init(401, .login, denial.message)
+            self.init(.unauthenticated, .login, denial.message)
             challenge = hasCredentials ? #"Bearer error="invalid_token""# : #"Bearer realm="fhir""#
-        case .forbidden: self.init(403, .forbidden, denial.message)
+        case .forbidden: self.init(.denied, .forbidden, denial.message)
         case .throttled(let seconds):
-            self.init(429, .throttled, denial.message, retryAfterSeconds: max(1, seconds))
-        case .unavailable: self.init(503, .transient, denial.message, retryAfterSeconds: 1)
+            self.init(.overQuota, .throttled, denial.message, retryAfterSeconds: max(1, seconds))
+        case .unavailable: self.init(.unavailable, .transient, denial.message, retryAfterSeconds: 1)
         case .unrecorded: self.init(.outcomeUnknown(reason: denial.message))
         }
     }
 
     package static func insufficientScope(_ message: String) -> FHIRFailure {
-        var failure = FHIRFailure(403, .forbidden, message)
+        var failure = FHIRFailure(.denied, .forbidden, message)
         failure.challenge = #"Bearer error="insufficient_scope""#
         failure.isDeniedByScope = true
         return failure
@@ -214,7 +221,8 @@ extension FHIRFailure {
     static func concealed(_ key: [UInt8]) -> FHIRFailure {
         let name = String(decoding: key, as: UTF8.self)
         var failure = FHIRFailure(
-            404, .notFound, "\(name) is not known, or is outside the scopes for this interaction")
+            .missing, .notFound,
+            "\(name) is not known, or is outside the scopes for this interaction")
         failure.isDeniedByScope = true
         failure.deniedResource = name
         return failure

@@ -85,7 +85,7 @@ package final class RequestAudit: Sendable {
     fileprivate struct Kind: Hashable {
         var interaction: String
         var isWrite: Bool
-        var status: Int
+        var outcome: FHIROutcome
     }
 
     fileprivate struct State {
@@ -279,9 +279,10 @@ package final class RequestAudit: Sendable {
 
     /// - Parameter resource: the `Type/id` that was asked for.
     package func noteDenial(
-        of interaction: String, isWrite: Bool, status: Int, resource: String?, asked: PatientClues
+        of interaction: String, isWrite: Bool, outcome: FHIROutcome, resource: String?,
+        asked: PatientClues
     ) {
-        let kind = Kind(interaction: interaction, isWrite: isWrite, status: status)
+        let kind = Kind(interaction: interaction, isWrite: isWrite, outcome: outcome)
         var subjects = Subjects()
         if let resource { subjects.add(Bytes(resource.utf8), nil, RecordUse(.attempt)) }
         subjects.clues.formUnion(asked)
@@ -290,7 +291,7 @@ package final class RequestAudit: Sendable {
 
     /// - Parameter destination: where a notification goes.
     package func flush(
-        _ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true,
+        _ interaction: String, isWrite: Bool, outcome: FHIROutcome, isFirst: Bool = true,
         destination: String? = nil
     ) async -> FHIRFailure? {
         guard needsFlush else { return nil }
@@ -303,12 +304,14 @@ package final class RequestAudit: Sendable {
         }
         // A failed write is no read.
         if isWrite, !admission.auditsWrites { noted.named = [] }
-        if status >= 400 { Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites) }
+        if outcome.isFailure {
+            Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites)
+        }
         let needsEvent = isFirst && noted.denied.isEmpty
         let hasWritten = !noted.written.isEmpty
         if !noted.denied.isEmpty {
             for (kind, subjects) in noted.denied.sorted(by: {
-                ($0.key.interaction, $0.key.status) < ($1.key.interaction, $1.key.status)
+                ($0.key.interaction, $0.key.outcome) < ($1.key.interaction, $1.key.outcome)
             }) {
                 _ = await record(kind, subjects, isDenied: true)
             }
@@ -316,22 +319,22 @@ package final class RequestAudit: Sendable {
         let found: [FoundPatients]? = hasWritten ? await lookUpTogether(noted) : nil
         if admission.auditsWrites, hasWritten || needsEvent && isWrite {
             let denial = await record(
-                Kind(interaction: interaction, isWrite: true, status: status), noted.written,
+                Kind(interaction: interaction, isWrite: true, outcome: outcome), noted.written,
                 found: found?[0], referrers: noted.referrers)
-            if let denial, denial.kind == .unrecorded, hasWritten, status < 400 {
+            if let denial, denial.kind == .unrecorded, hasWritten, !outcome.isFailure {
                 return FHIRFailure(denial)
             }
         }
         guard admission.auditsReads, !noted.read.isEmpty || needsEvent && !isWrite && !hasWritten,
             let denial = await record(
-                Kind(interaction: interaction, isWrite: false, status: status), noted.read,
+                Kind(interaction: interaction, isWrite: false, outcome: outcome), noted.read,
                 found: found?[1], referrers: noted.referrers, destination: destination),
-            status < 400
+            !outcome.isFailure
         else { return nil }
         guard isWrite || interaction == "bundle" else {
             return FHIRFailure(denial)
         }
-        // 503 would tell the client that nothing was written.
+        // `unavailable` would tell the client that nothing was written.
         return FHIRFailure(.outcomeUnknown(reason: denial.message))
     }
 
@@ -374,7 +377,7 @@ package final class RequestAudit: Sendable {
         let clues: PatientClues = subjects.openClues
         var event = FHIRAuditEvent(
             interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
-            status: kind.status,
+            outcome: kind.outcome,
             resources: subjects.resources.keys.map { String(decoding: $0, as: UTF8.self) },
             patients: Array(clues.ids))
         if event.resources.count > 1 { event.resources.sort() }

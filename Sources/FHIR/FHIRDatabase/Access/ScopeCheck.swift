@@ -186,7 +186,7 @@ struct ScopeCheck: Sendable {
                 target.key.type != "Group" || ownership.isSubject(of: target.tree)
             else {
                 throw FHIRFailure(
-                    422, .notFound,
+                    .brokenRule, .notFound,
                     "The resource refers to \(String(decoding: link.target, as: UTF8.self)), which does not exist or is "
                         + "outside the patient's record")
             }
@@ -202,7 +202,7 @@ struct ScopeCheck: Sendable {
 extension SearchView {
     /// The newest version of a resource in a confined view, which may be a deletion.
     ///
-    /// - Throws: 404 if there is none, or it is hidden.
+    /// - Throws: `missing` if there is none, or it is hidden.
     func newestVersion(_ key: Bytes) throws -> RecordVersion {
         guard let newest = try lastVersion(of: key), try shows(newest) else {
             throw FHIRFailure.concealed(key)

@@ -81,7 +81,7 @@ struct DocumentRule: Sendable {
     }
 
     static let foreignMarker = FHIRFailure(
-        422, .businessRule,
+        .brokenRule, .businessRule,
         "The extension \(DocumentMarker.url) stands for content that the current version of this resource does not have. "
             + "Send the content in 'data': a read of the resource that has it returns it")
 
@@ -105,7 +105,7 @@ struct DocumentRule: Sendable {
         guard bytes > bytesMax else { return }
         throw resource.located(
             FHIRFailure(
-                413, .tooLong,
+                .oversized, .tooLong,
                 "The resource has \(bytes) bytes as JSON with its attachments, and the limit is \(bytesMax). "
                     + "Store large content as a Binary, and give its URL in the attachment"))
     }

@@ -21,11 +21,11 @@ package final class DocumentSettings: Sendable {
         self.isFull = isFull
     }
 
-    /// - Throws: 507 if no further document may be stored.
+    /// - Throws: `noSpace` if no further document may be stored.
     package func storeForUpload() async throws -> DocumentStore {
         guard try await isFull() else { return try store.get() }
         throw FHIRFailure(
-            507, .noStore,
+            .noSpace, .noStore,
             "Not done: the cluster's documents have reached the setting document-total-max, which keeps them within the size that a backup can hold. An operator should run spinectl doctor"
         )
     }
@@ -64,12 +64,12 @@ extension Database {
         settings.metrics.documentFailures.add()
         if let damage = error as? DocumentDamage {
             return FHIRFailure(
-                500, .exception,
+                .fault, .exception,
                 "The content of \(owner) is damaged in the document bucket: \(damage). An operator should run spinectl doctor"
             )
         }
         return FHIRFailure(
-            503, .noStore,
+            .unavailable, .noStore,
             "Not done, try again later: the content of \(owner) needs the document bucket, which is unavailable",
             retryAfterSeconds: 5)
     }

@@ -122,7 +122,7 @@ package struct DocumentText: Sendable {
     ) async throws(FHIRFailure) -> Bytes {
         guard let settings = db.settings.documents else {
             throw FHIRFailure(
-                503, .noStore,
+                .unavailable, .noStore,
                 "The content of \(document.owner) is in a document bucket, and the setting document-bucket names none"
             )
         }
@@ -163,7 +163,8 @@ extension Database {
             if Data(line).range(of: marker) != nil {
                 do { marked = try JSONParser.parse(Bytes(line)) } catch {
                     throw FHIRFailure(
-                        500, .exception, "A resource with a document is not valid JSON: \(error)")
+                        .fault, .exception, "A resource with a document is not valid JSON: \(error)"
+                    )
                 }
             }
             if let resource = marked,
@@ -174,7 +175,7 @@ extension Database {
                     of: KeptResource.key(type, id), before: revision.next)
                 guard let record = found?.content, record.modRevision == revision else {
                     throw FHIRFailure(
-                        410, .deleted,
+                        .noLongerKept, .deleted,
                         "\(type)/\(id)/_history/\(revision) was erased during the export. Start another"
                     )
                 }

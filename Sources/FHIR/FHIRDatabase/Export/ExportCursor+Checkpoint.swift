@@ -66,7 +66,9 @@ extension ExportCursor {
         guard let sealed = Base64.url.decode(checkpoint.utf8),
             let bytes = ContinuationToken.open(sealed, for: identity),
             let decoded = try? decode(bytes)
-        else { throw FHIRFailure(400, .value, "_after is not a checkpoint of this file") }
+        else {
+            throw FHIRFailure(.invalidRequest, .value, "_after is not a checkpoint of this file")
+        }
         // The lines so far depend on the changes that the scan has seen. A restore may have undone them.
         if case .scan(let scan) = decoded, scan.nextChange.subRevision > 0 {
             try reader.checkReadable(scan.nextChange.revision)

@@ -85,7 +85,7 @@ struct PartitionedExportFile: ExportFile {
         let parts = String(decoding: place ?? [], as: UTF8.self).split(
             separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 2, let first = Int(parts[0]), partitions.contains(first) else {
-            throw FHIRFailure(400, .value, "_after is not a checkpoint of this file")
+            throw FHIRFailure(.invalidRequest, .value, "_after is not a checkpoint of this file")
         }
         (partitions, call.checkpoint) = (
             first..<partitions.upperBound, parts[1].isEmpty ? nil : String(parts[1])

@@ -70,17 +70,18 @@ package struct ExportJob: Sendable {
             && (try? reader.checkReadable(revision)) != nil
     }
 
-    /// Throws 410 if retention has erased versions that the files need.
+    /// Throws `noLongerKept` if retention has erased versions that the files need.
     func checkHistory(_ reader: RecordReader) throws(FHIRFailure) {
         guard hasHistory(in: reader) else {
             throw FHIRFailure(
-                410, .notFound,
+                .noLongerKept, .notFound,
                 "The versions that this export reads are no longer retained. Start a new export")
         }
     }
 
     package static var unknown: FHIRFailure {
-        FHIRFailure(404, .notFound, "No such export. It may have been cancelled, or have expired")
+        FHIRFailure(
+            .missing, .notFound, "No such export. It may have been cancelled, or have expired")
     }
 }
 

@@ -29,7 +29,7 @@ package struct ExportParameters: Sendable {
         let allowed = ResourceType.all.filter { isSystemLevel || RecordTypes.all.contains($0) }
         if let outside = listed?.first(where: { !allowed.contains($0) }) {
             throw FHIRFailure(
-                400, .notSupported,
+                .invalidRequest, .notSupported,
                 "_type: \(outside) is not part of a patient's record. Export it at the system level"
             )
         }
@@ -41,13 +41,15 @@ package struct ExportParameters: Sendable {
             case "_outputFormat":
                 guard [Self.mediaType, "application/ndjson", "ndjson"].contains(restored) else {
                     throw FHIRFailure(
-                        400, .notSupported, "_outputFormat: only \(Self.mediaType) is supported")
+                        .invalidRequest, .notSupported,
+                        "_outputFormat: only \(Self.mediaType) is supported")
                 }
             case "_since":
                 guard since == nil, let time = DateInterval(restored, form: .search, zone: zone)
                 else {
                     throw FHIRFailure(
-                        400, .value, "_since takes one instant, such as 2024-03-01T09:30:00Z")
+                        .invalidRequest, .value,
+                        "_since takes one instant, such as 2024-03-01T09:30:00Z")
                 }
                 since = time.lower
             case "_typeFilter": try addFilters(item.value)
@@ -55,7 +57,7 @@ package struct ExportParameters: Sendable {
             case "patient" where !isSystemLevel: try addPatient(item.value)
             default:
                 throw FHIRFailure(
-                    400, .notSupported,
+                    .invalidRequest, .notSupported,
                     "Parameter '\(item.name)' is not supported for $export at this level")
             }
         }
@@ -84,15 +86,18 @@ package struct ExportParameters: Sendable {
             let items = try RequestTarget.items(query.dropFirst(type.count + 1))
             guard ResourceType.exists(type), !items.isEmpty else {
                 throw FHIRFailure(
-                    400, .value, "_typeFilter takes queries such as Observation?status=final")
+                    .invalidRequest, .value,
+                    "_typeFilter takes queries such as Observation?status=final")
             }
             guard types.contains(type) else {
-                throw FHIRFailure(400, .value, "_typeFilter: \(type) is not an exported type")
+                throw FHIRFailure(
+                    .invalidRequest, .value, "_typeFilter: \(type) is not an exported type")
             }
             filters[type, default: []].append(items)
             guard filters.values.reduce(0, { $0 + $1.count }) <= Self.filtersMax else {
                 throw FHIRFailure(
-                    400, .tooCostly, "_typeFilter takes at most \(Self.filtersMax) queries")
+                    .invalidRequest, .tooCostly,
+                    "_typeFilter takes at most \(Self.filtersMax) queries")
             }
         }
     }
@@ -108,20 +113,22 @@ package struct ExportParameters: Sendable {
             }
             guard isKnown else {
                 throw FHIRFailure(
-                    400, .value,
+                    .invalidRequest, .value,
                     "_elements: '\(part)' is not a top-level element of an exported type")
             }
             elements.append((type, name))
             guard elements.count <= Self.elementsMax else {
                 throw FHIRFailure(
-                    400, .tooCostly, "_elements takes at most \(Self.elementsMax) names")
+                    .invalidRequest, .tooCostly, "_elements takes at most \(Self.elementsMax) names"
+                )
             }
         }
     }
 
     private mutating func addPatient(_ reference: String) throws(FHIRFailure) {
         guard let key = ResourceKey(Array(reference.utf8)), key.type == "Patient" else {
-            throw FHIRFailure(400, .value, "patient takes a reference such as Patient/123")
+            throw FHIRFailure(
+                .invalidRequest, .value, "patient takes a reference such as Patient/123")
         }
         if patients == nil { patients = [] }
         patients?.insert(key.id)

@@ -35,7 +35,8 @@ package struct ExportSelection: Sendable {
     static func check(_ listed: Set<String>?, areAmong members: Set<String>) throws {
         guard let outsider = listed?.subtracting(members).min() else { return }
         throw FHIRFailure(
-            400, .value, "patient: Patient/\(outsider) is not an active member of the Group")
+            .invalidRequest, .value,
+            "patient: Patient/\(outsider) is not an active member of the Group")
     }
 
     /// Whether a version passes `_since`. A late revision may not, although it follows the job's `firstRevision`.
@@ -47,7 +48,7 @@ package struct ExportSelection: Sendable {
         where try parameters.patients?.contains(id) == true
             && view.unscreened({ try view.resource(KeptResource.key("Patient", id)) }) == nil
         {
-            throw FHIRFailure(400, .notFound, "patient: Patient/\(id) does not exist")
+            throw FHIRFailure(.invalidRequest, .notFound, "patient: Patient/\(id) does not exist")
         }
         for type in parameters.filters.keys.sorted() { _ = try filterTest(type, in: view) }
     }
@@ -86,7 +87,7 @@ package struct ExportSelection: Sendable {
             for item in query {
                 guard try search.addFilter(item.name, item.value) else {
                     throw FHIRFailure(
-                        400, .notSupported,
+                        .invalidRequest, .notSupported,
                         "_typeFilter: '\(item.name)' is not a search parameter of \(type)")
                 }
             }

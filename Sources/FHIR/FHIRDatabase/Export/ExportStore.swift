@@ -89,7 +89,7 @@ struct ExportStore: Sendable {
         let floor = try reader.historyFloor(withoutHold: exportHoldName)
         guard floor <= .initial || first > floor.next else {
             throw FHIRFailure(
-                410, .notFound,
+                .noLongerKept, .notFound,
                 "_since: the changes since that time are no longer retained. Export without _since")
         }
         return first
@@ -111,7 +111,7 @@ struct ExportStore: Sendable {
         }
     }
 
-    /// The keys of the expired jobs. Throws 429 if too many others remain.
+    /// The keys of the expired jobs. Throws `overQuota` if too many others remain.
     private func expiredExports(at now: UInt64, _ reader: RecordReader) throws -> [Bytes] {
         var expired: [Bytes] = []
         var live = 0
@@ -121,7 +121,7 @@ struct ExportStore: Sendable {
         }
         guard live < db.limits.exportsMax else {
             throw FHIRFailure(
-                429, .throttled,
+                .overQuota, .throttled,
                 "There are \(db.limits.exportsMax) exports already. DELETE the status URL of one, or wait until one expires",
                 retryAfterSeconds: 60)
         }

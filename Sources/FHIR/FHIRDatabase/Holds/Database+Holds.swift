@@ -60,7 +60,7 @@ extension Database {
 
     private func checkHoldCall(_ partition: Int) throws(FHIRFailure) {
         guard layout.all.contains(partition) else {
-            throw FHIRFailure(400, .value, "The base has no partition \(partition)")
+            throw FHIRFailure(.invalidRequest, .value, "The base has no partition \(partition)")
         }
     }
 

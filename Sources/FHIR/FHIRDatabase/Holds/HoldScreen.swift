@@ -130,7 +130,9 @@ extension SearchView {
 
 extension FHIRFailure {
     package static func held(_ key: Bytes, for reasons: Set<RecoveryHold.Reason>) -> FHIRFailure {
-        FHIRFailure(409, .lockError, reasons.explanation(for: String(decoding: key, as: UTF8.self)))
+        FHIRFailure(
+            .conflicting, .lockError, reasons.explanation(for: String(decoding: key, as: UTF8.self))
+        )
     }
 }
 
@@ -163,7 +165,7 @@ extension Database {
 
     /// For a resource that the screen has withheld.
     ///
-    /// - Throws: 409 if a hold is the cause.
+    /// - Throws: `conflicting` if a hold is the cause.
     func explainHold(on key: Bytes, in view: SearchView) throws {
         guard let holds = holdScreen, let type = ResourceKey(key)?.type else { return }
         let reasons = try holds.reasons(key, in: nil, view)

@@ -22,7 +22,7 @@ struct LinkRule: Sendable {
     /// Adds a warning and the marks for each write that separates a person's records.
     ///
     /// - Parameter stored: the versions that the resources replace, with at least their links and deaths.
-    /// - Throws: 422 if a person would have too many records. Under an enforced policy, also for a separation that lifts a
+    /// - Throws: `brokenRule` if a person would have too many records. Under an enforced policy, also for a separation that lifts a
     ///   restriction or may be an accident, and for a death that no service would see.
     func check(_ writes: inout WriteSet, stored: [Bytes: JSONObject]) async throws(FHIRFailure) {
         var changes: [Change] = writes.deletions.compactMap { key in
@@ -60,7 +60,7 @@ struct LinkRule: Sendable {
             }
         } catch {
             // These writes are how a damaged record, or a person with too many, is repaired.
-            guard error.status != 503 || !isEnforced else { throw error }
+            guard error.kind != .unavailable || !isEnforced else { throw error }
             for change in changes {
                 writes.warnings[change.key] =
                     "The effect on the Patients that are merged with this one was not checked"

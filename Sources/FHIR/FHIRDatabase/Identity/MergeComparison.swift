@@ -43,13 +43,14 @@ struct MergeComparison: Sendable {
     }
 
     /// - Parameter override: the request's reason for joining strangers.
-    /// - Throws: 422 for strangers, unless there is a reason or this is a sandbox.
+    /// - Throws: `brokenRule` for strangers, unless there is a reason or this is a sandbox.
     func warnings(override: String?, in db: Database) throws(FHIRFailure) -> [String] {
         if let override, areStrangers,
             override.utf8.count > 200 || override.count(where: \.isLetter) < 2
         {
             throw FHIRFailure(
-                400, .value, "X-Merge-Override must state the reason, in 2 letters to 200 bytes")
+                .invalidRequest, .value,
+                "X-Merge-Override must state the reason, in 2 letters to 200 bytes")
         }
         guard !areStrangers || override != nil || db.settings.isSandbox else {
             throw PatientMerge.refusal(

@@ -63,7 +63,7 @@ package struct MergeReview: Sendable {
                 while let position = paging {
                     guard names.count < Self.listedMax else {
                         throw FHIRFailure(
-                            422, .tooCostly, "it has reached \(Self.listedMax) records")
+                            .brokenRule, .tooCostly, "it has reached \(Self.listedMax) records")
                     }
                     let count = QueryItem(name: "_count", value: "\(db.limits.pageEntriesMax)")
                     let page = try await reader.search(

@@ -41,7 +41,7 @@ package struct PatientMerge: Sendable {
         expected[target] = into.version
     }
 
-    /// - Throws: 403 unless the record policy lets the caller change links.
+    /// - Throws: `denied` unless the record policy lets the caller change links.
     static func admit(to db: Database, for id: String?) throws(FHIRFailure) {
         guard
             case .deny(let rule) = RecordPolicy.decide(
@@ -85,7 +85,7 @@ package struct PatientMerge: Sendable {
         guard let stored = try view.patientRecords.patient(id),
             let person = try view.patientRecords.identity(ofPatient: id)
         else {
-            throw FHIRFailure(422, .notFound, "Patient/\(id) does not exist")
+            throw FHIRFailure(.brokenRule, .notFound, "Patient/\(id) does not exist")
         }
         return Side(stored: stored, shown: try db.instance("Patient", id, in: view), person: person)
     }
@@ -97,7 +97,9 @@ package struct PatientMerge: Sendable {
         }
     }
 
-    static func refusal(_ cause: String) -> FHIRFailure { FHIRFailure(422, .businessRule, cause) }
+    static func refusal(_ cause: String) -> FHIRFailure {
+        FHIRFailure(.brokenRule, .businessRule, cause)
+    }
 
     static let tooManyRecords = refusal(
         "One person can have at most \(PatientIdentity.recordsMax) merged Patients")

@@ -14,7 +14,7 @@ package struct PatientSelector: Sendable {
 
     package init(role: String) { self.role = role }
 
-    /// - Throws: 422 unless the identifiers select exactly one.
+    /// - Throws: `brokenRule` unless the identifiers select exactly one.
     func resolve(in view: SearchView) throws -> String {
         var ids: Set<String>? = id.map { [$0] }
         for (system, value) in identifiers {
@@ -33,11 +33,11 @@ package struct PatientSelector: Sendable {
         }
         guard let only = ids?.first else {
             throw FHIRFailure(
-                422, .notFound, "No Patient matches all the parameters for the \(role)")
+                .brokenRule, .notFound, "No Patient matches all the parameters for the \(role)")
         }
         guard ids?.count == 1 else {
             throw FHIRFailure(
-                422, .multipleMatches,
+                .brokenRule, .multipleMatches,
                 "Several Patients have the identifiers of the \(role). Name one in \(role)-patient")
         }
         return only

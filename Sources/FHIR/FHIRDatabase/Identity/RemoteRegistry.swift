@@ -16,7 +16,7 @@ struct RemoteRegistry: Sendable {
 
     /// One linearizable read.
     ///
-    /// - Throws: 503 if the registry's base does not respond.
+    /// - Throws: `unavailable` if the registry's base does not respond.
     func identities(of numbers: Set<String>, withDetails: Bool = false) async throws(FHIRFailure)
         -> RegistryReads.Known
     {
@@ -45,7 +45,7 @@ extension Database {
     /// Runs a call in another base, without access control.
     ///
     /// - Parameters:
-    ///   - failing: starts the message of a 503.
+    ///   - failing: starts the message of an `unavailable` failure.
     ///   - here: runs it if this member serves the base. Every member serves a partitioned one.
     @_semantics("optimize.sil.specialize.generic.never")
     func send<Call: PartitionCall>(
@@ -74,7 +74,7 @@ extension Database {
                 case .unavailable(let reason): cause = reason
                 }
             } catch {
-                guard error.status == 503 else { throw error }
+                guard error.kind == .unavailable else { throw error }
                 cause = error.diagnostics
                 break
             }

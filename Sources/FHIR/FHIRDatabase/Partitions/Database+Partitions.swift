@@ -14,7 +14,7 @@ extension Database {
     package var partitioned: PartitionedBase {
         get throws(FHIRFailure) {
             guard let base = settings.partitioned else {
-                throw FHIRFailure(500, .exception, "The base is not partitioned")
+                throw FHIRFailure(.fault, .exception, "The base is not partitioned")
             }
             return base
         }
@@ -115,7 +115,7 @@ extension Database {
                 !$1.result.succeeded
             }.map(\.key)
         } catch {
-            throw error.status == 504
+            throw error.kind == .outcomeUnknown
                 ? FHIRFailure(.unavailable(reason: "a partition did not respond in time")) : error
         }
     }

@@ -61,7 +61,9 @@ final class DefinitionLease: Sendable {
             }
             refresh(db)
             // Only an outage excuses the last copy. Another failure means that the definitions have changed.
-            let isOutage: Bool = known.failure.map { [503, 504].contains($0.cause.status) } ?? true
+            let isOutage: Bool =
+                known.failure.map { [.unavailable, .outcomeUnknown].contains($0.cause.kind) }
+                ?? true
             if isOutage, let copy = known.copy, let since = state.withLock(\.tryingSince),
                 .now - since > Self.patience
             {

@@ -31,7 +31,7 @@ package struct DirectoryBuilder: Sendable {
             }, whileFollowing: {},
             logFailure: { error in
                 // The partitions are closed during the restore or move itself.
-                guard let failure = error as? FHIRFailure, failure.status != 503 else {
+                guard let failure = error as? FHIRFailure, failure.kind != .unavailable else {
                     return false
                 }
                 logger.warning(

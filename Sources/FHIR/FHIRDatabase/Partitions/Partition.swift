@@ -162,7 +162,7 @@ package struct Partition: Sendable {
         }
         do {
             return try await send(txn.success.flatMap(terms))
-        } catch  where error.status == 413 {
+        } catch  where error.kind == .oversized {
             // The resources may fit into a log entry without their terms. The indexer then adds those.
             return try await send([])
         }
@@ -200,7 +200,7 @@ package struct Partition: Sendable {
     func erase(_ key: Bytes) async throws(FHIRFailure) -> Int {
         guard try await withReader({ (try !$0.hasClosedCopy(), 0) }) else {
             throw FHIRFailure(
-                409, .conflict,
+                .conflicting, .conflict,
                 "Nothing was erased, because a mirror or a move has left a closed copy of this base, which would keep the record. "
                     + "Let the copy follow again with `spinectl mirror start`, or delete it and run "
                     + "`spinectl retention hold release \(RetentionHold.closedCopyName) --keyspace \(db.mount)`"
@@ -209,7 +209,7 @@ package struct Partition: Sendable {
         do { return try await records.expunge(key) } catch {
             guard case .refused(.changeTooLarge) = error else { throw FHIRFailure(error) }
             throw FHIRFailure(
-                422, .tooCostly,
+                .brokenRule, .tooCostly,
                 "\(String(decoding: key, as: UTF8.self)) has too many versions to erase in one step; nothing was erased"
             )
         }

@@ -16,7 +16,7 @@ extension PolicyCheck {
     /// that holds.
     ///
     /// - Returns: the rules that the writes override, or would break if the policy were enforced.
-    /// - Throws: 403.
+    /// - Throws: `denied`.
     func check(_ writes: inout WriteSet, in db: Database) async throws(FHIRFailure) -> Set<
         RecordPolicy.Rule
     > {

@@ -198,7 +198,7 @@ extension Database {
 
     /// A version that the caller has named, as it may see it.
     ///
-    /// - Throws: 403 if it is withheld.
+    /// - Throws: `denied` if it is withheld.
     func disclosed(_ version: RecordVersion, in view: SearchView) throws -> RecordVersion {
         if let shown = try view.screened(version) { return shown }
         try explainHold(on: version.key, in: view)

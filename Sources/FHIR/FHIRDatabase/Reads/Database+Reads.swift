@@ -8,7 +8,7 @@ import RecordStore
 extension Database {
     /// The current version of a resource, as the caller may see it.
     ///
-    /// - Throws: 410 if it was deleted, 404 if it never existed or is outside the scopes, and 403 if the policy hides it.
+    /// - Throws: `noLongerKept` if it was deleted, `missing` if it never existed or is outside the scopes, and `denied` if the policy hides it.
     package func read(_ type: String, _ id: String, for permissions: SMARTPermissions = .read)
         async throws(FHIRFailure) -> Record
     {
@@ -27,7 +27,7 @@ extension Database {
                 let newest = try isConfined(permissions, type)
                     ? view.newestVersion(key) : view.lastVersion(of: key)
             else {
-                throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
+                throw FHIRFailure(.missing, .notFound, "\(type)/\(id) is not known")
             }
             return try Self.content(of: disclosed(newest, in: view))
         }
@@ -38,7 +38,7 @@ extension Database {
         -> Record
     {
         let key = KeptResource.key(type, id)
-        let unknown = FHIRFailure(404, .notFound, "\(type)/\(id) has no such version")
+        let unknown = FHIRFailure(.missing, .notFound, "\(type)/\(id) has no such version")
         guard let revision = EntityTag.version(version), revision.rawValue < .max else {
             throw unknown
         }
@@ -54,7 +54,7 @@ extension Database {
             if isConfined(.read, type) { throw FHIRFailure.concealed(key) }
             guard try view.isKnownToBeCompacted(revision) else { throw unknown }
             throw FHIRFailure(
-                404, .notFound,
+                .missing, .notFound,
                 "This version of \(type)/\(id) is no longer kept, because the history was compacted. _history lists the remaining versions"
             )
         }
@@ -62,7 +62,7 @@ extension Database {
 
     /// Reads a record, and adds the tags for its patient's marks.
     ///
-    /// - Parameter patient: the id of a Patient whose marks a 404 or 410 reports, since an undone write may have created it.
+    /// - Parameter patient: the id of a Patient whose marks a `missing` or `noLongerKept` reports, since an undone write may have created it.
     private func marked(
         _ key: Bytes, for permissions: SMARTPermissions, patient: String? = nil,
         _ body: @escaping @Sendable (SearchView) throws -> Record
@@ -74,7 +74,7 @@ extension Database {
                 return ShownRecord(result: .success(record), metHolds: view.holdReads != nil)
             } catch let failure as FHIRFailure
                 where patient != nil && view.holdReads != nil
-                && [404, 410].contains(failure.status)
+                && [.missing, .noLongerKept].contains(failure.kind)
             {
                 return ShownRecord(result: .failure(failure), metHolds: true)
             }
@@ -112,21 +112,22 @@ extension Database {
         if let version {
             guard let revision = EntityTag.version(version),
                 let found = try view.resource(key, version: revision)
-            else { throw FHIRFailure(404, .notFound, "\(type)/\(id) has no such version") }
+            else { throw FHIRFailure(.missing, .notFound, "\(type)/\(id) has no such version") }
             return found
         }
         if let found = try view.resource(key) { return found }
         guard let last = try view.lastVersion(of: key) else {
-            throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
+            throw FHIRFailure(.missing, .notFound, "\(type)/\(id) is not known")
         }
         _ = try disclosed(last, in: view)
-        throw FHIRFailure(410, .deleted, "\(type)/\(id) was deleted")
+        throw FHIRFailure(.noLongerKept, .deleted, "\(type)/\(id) was deleted")
     }
 
     private static func content(of version: RecordVersion) throws(FHIRFailure) -> Record {
         guard let record = version.content else {
             throw FHIRFailure(
-                410, .deleted, "\(String(decoding: version.key, as: UTF8.self)) was deleted",
+                .noLongerKept, .deleted,
+                "\(String(decoding: version.key, as: UTF8.self)) was deleted",
                 version: version.modRevision)
         }
         return record

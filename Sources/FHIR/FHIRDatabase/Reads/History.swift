@@ -25,7 +25,8 @@ package struct HistoryFilter: Sendable {
                 ["", "eq", "ge", "gt", "le", "lt"].contains(prefix)
             else {
                 throw FHIRFailure(
-                    400, .value, "\(item.name) is a date or an instant such as 2024-03-01T09:30:00Z"
+                    .invalidRequest, .value,
+                    "\(item.name) is a date or an instant such as 2024-03-01T09:30:00Z"
                 )
             }
             if item.name == "_since" {
@@ -211,7 +212,7 @@ package struct History: Sendable {
                 if Int64(version.timestamp.microseconds) < filter.written.lowerBound { return nil }
                 if examined >= db.limits.historyChangesMax { return version.position }
             }
-            if below == nil { throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known") }
+            if below == nil { throw FHIRFailure(.missing, .notFound, "\(type)/\(id) is not known") }
             return nil
         }
 

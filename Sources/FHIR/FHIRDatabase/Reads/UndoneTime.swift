@@ -72,7 +72,7 @@ extension QueryItem {
 }
 
 extension Database {
-    /// - Throws: 410 if a client that follows changes asks for those since an undone time.
+    /// - Throws: `noLongerKept` if a client that follows changes asks for those since an undone time.
     /// - Returns: notices for the values of `_lastUpdated` that name no time of day, which people search by too.
     @discardableResult
     func refuseUndoneTimes(in items: [QueryItem]) async throws(FHIRFailure) -> [String] {
@@ -90,7 +90,9 @@ extension Database {
             let instant = Moment.instant(microseconds: UInt64(last))
             let text =
                 "\(item.name): the base was restored to \(instant), which undid the changes around that time. Read everything again, or discard the versions that you received after \(instant) and ask from then"
-            guard isPoll, !item.value.contains("T") else { throw FHIRFailure(410, .notFound, text) }
+            guard isPoll, !item.value.contains("T") else {
+                throw FHIRFailure(.noLongerKept, .notFound, text)
+            }
             notices.append(text)
         }
         return notices
@@ -106,7 +108,7 @@ extension Database {
                 last = max(last, own)
             } catch {
                 // The request may not need this partition.
-                guard readsAtMoments, error.status == 503 else { throw error }
+                guard readsAtMoments, error.kind == .unavailable else { throw error }
             }
         }
         return last > 0 ? last : nil

@@ -55,7 +55,7 @@ struct BaseReplay: ReplayTarget {
             }
         } catch {
             // A damaged record concerns this transaction alone, but a full disk concerns all.
-            guard !error.isTransient, error.status <= 500 else { throw error }
+            guard !error.isTransient, error.kind != .noSpace else { throw error }
             return .setAside(error.diagnostics)
         }
     }
@@ -154,7 +154,7 @@ struct BaseReplay: ReplayTarget {
             var meta = (tree["meta"] ?? [:]).object
         else {
             throw FHIRFailure(
-                422, .structure, "The value of \(key.type)/\(key.id) is not that resource")
+                .brokenRule, .structure, "The value of \(key.type)/\(key.id) is not that resource")
         }
         if !isWhole { ReferenceResolver.fillOwnVersion(&tree, "\(record.modRevision)") }
         meta["versionId"] = "0"

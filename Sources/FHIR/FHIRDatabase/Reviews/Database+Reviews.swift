@@ -34,7 +34,10 @@ extension Database {
                 let place = try? [Int: Bytes](wireBytes: bytes).first,
                 ranges.indices.contains(place.key),
                 place.value.starts(with: ranges[place.key].prefix)
-            else { throw FHIRFailure(400, .value, "page is not from this list. Start again") }
+            else {
+                throw FHIRFailure(
+                    .invalidRequest, .value, "page is not from this list. Start again")
+            }
             (index, after) = place
         }
         var page = ReviewPage()
@@ -78,7 +81,7 @@ extension Database {
             let linked: [String] = try await marks(beside: record).flatMap(\.linked)
             guard linked.contains(where: names.contains) else {
                 throw FHIRFailure(
-                    404, .notFound,
+                    .missing, .notFound,
                     "\(record) does not await a review for Patient/\(patient), so nothing was cleared. GET Patient/\(patient)/$merge-review lists the records"
                 )
             }

@@ -92,7 +92,8 @@ struct Everything: Sendable {
                     _ = try search.addFilter("_lastUpdated", "ge" + item.value)
                 } catch let error as SearchError {
                     throw FHIRFailure(
-                        400, .value, error.message.replacing("_lastUpdated", with: "_since"))
+                        .invalidRequest, .value,
+                        error.message.replacing("_lastUpdated", with: "_since"))
                 }
             case "start", "end":
                 try search.narrow {

@@ -23,7 +23,7 @@ package struct IgnoredParameters: Sendable {
             let isHarmless = Self.onlyShapesResponse(item) && !codes.contains(item.name)
             if isStrict || isMistake && !isHarmless {
                 throw FHIRFailure(
-                    400, .notSupported,
+                    .invalidRequest, .notSupported,
                     "Parameter '\(item.name)' is not supported for this request. "
                         + (meant.map { "Did you mean '\($0)'? " } ?? "")
                         + "GET metadata lists the supported search parameters")

@@ -46,7 +46,7 @@ struct PagePosition: Sendable {
 }
 
 extension PagePosition {
-    /// - Throws: 400 unless the token is of this request, and names only partitions of this base.
+    /// - Throws: `invalidRequest` unless the token is of this request, and names only partitions of this base.
     init(token: String, _ binding: PageToken.Binding, in db: Database) throws(FHIRFailure) {
         guard case .snapshot(let position) = try PageToken(token, binding).position,
             position.cursors.keys.allSatisfy(db.layout.all.contains),

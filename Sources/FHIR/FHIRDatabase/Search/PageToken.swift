@@ -108,7 +108,7 @@ struct PageToken: Sendable {
             writer.write(before.rawValue)
         case .snapshot(let position):
             let revision: Revision = position.revisions[PartitionLayout.first] ?? .none
-            assert(
+            precondition(
                 position.moments == nil && Array(position.revisions.keys) == [PartitionLayout.first]
                     && position.cursors.keys.allSatisfy { $0 == PartitionLayout.first },
                 "a page token with a checksum names another partition or a moment")
@@ -179,7 +179,7 @@ struct PageToken: Sendable {
     }
 
     static let failure = FHIRFailure(
-        400, .value,
+        .invalidRequest, .value,
         "_page is not from a next link of this request. Follow the link unchanged, or repeat the search without _page"
     )
 }

@@ -14,17 +14,19 @@ package struct Paging: Sendable {
         count = limits.pageEntriesDefault
         if let text = items.last(where: { $0.name == "_count" })?.value {
             guard let wanted = Int(text), wanted >= 0 else {
-                throw FHIRFailure(400, .value, "_count must be a whole number, 0 or more")
+                throw FHIRFailure(
+                    .invalidRequest, .value, "_count must be a whole number, 0 or more")
             }
             count = min(wanted, limits.pageEntriesMax)
         }
         token = items.last { $0.name == "_page" }?.value
         if let text = items.last(where: { $0.name == "_offset" })?.value {
             guard let skipped = Int(text), skipped >= 0 else {
-                throw FHIRFailure(400, .value, "_offset must be a whole number, 0 or more")
+                throw FHIRFailure(
+                    .invalidRequest, .value, "_offset must be a whole number, 0 or more")
             }
             guard token == nil || skipped == 0 else {
-                throw FHIRFailure(400, .value, "_offset and _page cannot be combined")
+                throw FHIRFailure(.invalidRequest, .value, "_offset and _page cannot be combined")
             }
             offset = skipped
         }
@@ -47,13 +49,15 @@ package struct ResultShape: Sendable {
         case "text": subset = .text
         case "data": subset = .data
         case "count": isCountOnly = true
-        default: throw FHIRFailure(400, .value, "_summary must be true, text, data, count or false")
+        default:
+            throw FHIRFailure(
+                .invalidRequest, .value, "_summary must be true, text, data, count or false")
         }
         let elements = items.filter { $0.name == "_elements" }
             .flatMap { $0.value.split(separator: ",").map { $0.filter { $0 != " " } } }
         guard items.contains(where: { $0.name == "_elements" }) else { return }
         guard subset == nil else {
-            throw FHIRFailure(400, .value, "_summary and _elements cannot be combined")
+            throw FHIRFailure(.invalidRequest, .value, "_summary and _elements cannot be combined")
         }
         // Every resource has its type, and fhirpy asks for it.
         let names = elements.filter { $0 != "resourceType" }
@@ -61,7 +65,8 @@ package struct ResultShape: Sendable {
             !types.isEmpty
         {
             throw FHIRFailure(
-                400, .value, "_elements: '\(unknown)' is not a top-level element of the resource")
+                .invalidRequest, .value,
+                "_elements: '\(unknown)' is not a top-level element of the resource")
         }
         subset = .elements(names)
     }

@@ -92,7 +92,7 @@ package enum PercentCoding {
                     let low = rest.popFirst().flatMap(hexadecimal)
                 else {
                     throw FHIRFailure(
-                        400, .value,
+                        .invalidRequest, .value,
                         "A % in the URL is not followed by two hex digits. Write a literal % as %25"
                     )
                 }

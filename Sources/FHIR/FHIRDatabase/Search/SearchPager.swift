@@ -42,10 +42,10 @@ struct SearchPager {
         binding: @autoclosure () -> PageToken.Binding, count: () throws -> Int
     ) rethrows {
         let paging: Paging = asked.paging
-        assert(
+        precondition(
             page.matches.count <= (isCountOnly ? 0 : paging.count),
             "a page has \(page.matches.count) matches for a _count of \(paging.count)")
-        assert(
+        precondition(
             next == nil || next?.revisions == here.revisions,
             "the next page would be read at other revisions")
         if !isCountOnly, paging.token == nil, paging.offset == 0, next == nil {

@@ -52,7 +52,8 @@ package enum SearchTarget: Hashable, Sendable {
                     type: type == "*" ? nil : type, compartment: .init(type: parts[0], id: parts[1])
                 ))
         default:
-            throw FHIRFailure(500, .exception, "A member asked for a search with an unknown path")
+            throw FHIRFailure(
+                .fault, .exception, "A member asked for a search with an unknown path")
         }
     }
 

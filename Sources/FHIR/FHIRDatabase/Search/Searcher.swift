@@ -34,7 +34,7 @@ struct Searcher: Sendable {
     private func checkCount(of items: [QueryItem]) throws(FHIRFailure) {
         guard items.count <= db.limits.queryItemsMax else {
             throw FHIRFailure(
-                400, .tooCostly,
+                .invalidRequest, .tooCostly,
                 "A search may have at most \(db.limits.queryItemsMax) parameters of all kinds")
         }
     }
@@ -90,7 +90,8 @@ struct Searcher: Sendable {
         }
         items.removeAll { $0.name == "_type" }
         if let unknown = values.first(where: { !ResourceType.exists($0) }) {
-            throw FHIRFailure(400, .value, "_type: '\(unknown)' is not a resource type of FHIR R4")
+            throw FHIRFailure(
+                .invalidRequest, .value, "_type: '\(unknown)' is not a resource type of FHIR R4")
         }
         return values.isEmpty ? nil : Set(values.map(String.init)).sorted()
     }

@@ -40,7 +40,7 @@ package struct SearchsetRequest: Sendable {
 
     func checkTotal() throws(FHIRFailure) {
         guard [nil, "none", "estimate", "accurate"].contains(total) else {
-            throw FHIRFailure(400, .value, "_total must be none, estimate or accurate")
+            throw FHIRFailure(.invalidRequest, .value, "_total must be none, estimate or accurate")
         }
     }
 

@@ -92,7 +92,7 @@ struct RecordRemoval: Sendable {
             applied = try await db.call(writes.call(db, base: ""), in: number)
         } catch {
             // It may have been applied.
-            for record in unchanged where error.status == 504 {
+            for record in unchanged where error.kind == .outcomeUnknown {
                 db.audit?.noteWritten(record, RecordUse(.delete))
             }
             throw error

@@ -47,7 +47,7 @@ package struct RetentionSweeper: Sendable {
                 guard !failure.isTransient else { return false }
                 logger.warning(
                     "failed to remove expired records; retrying",
-                    metadata: ["status": "\(failure.status)"])
+                    metadata: ["kind": "\(failure.kind)"])
                 return true
             })
     }

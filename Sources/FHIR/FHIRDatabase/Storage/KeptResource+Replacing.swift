@@ -35,7 +35,7 @@ extension KeptResource {
         }
         throw located(
             FHIRFailure(
-                422, .businessRule,
+                .brokenRule, .businessRule,
                 "The resource is tagged SUBSETTED, so elements may be missing and would be lost. "
                     + "Read it without _elements or _summary and change that, or use PATCH",
                 expression: "\(type).meta.tag"))
@@ -105,7 +105,7 @@ extension KeptResource {
         }
         guard isMistyped else { return nil }
         return FHIRFailure(
-            422, .value,
+            .brokenRule, .value,
             "A confidentiality label restricts nothing unless its code is exactly R, V or REDACTED",
             expression: "\(type).meta.security")
     }
@@ -114,7 +114,7 @@ extension KeptResource {
         guard SubscriptionSecrets.hasMask(tree) else { return }
         throw located(
             FHIRFailure(
-                422, .value,
+                .brokenRule, .value,
                 "Subscription.channel.header: a masked value keeps the stored header of that name, "
                     + "and only for the same endpoint. Send the header's value",
                 expression: "Subscription.channel.header"))

@@ -66,7 +66,7 @@ package struct KeptResource: Sendable {
     {
         guard ResourceID.isValid(id) else {
             throw FHIRFailure(
-                400, .value,
+                .invalidRequest, .value,
                 "Not a FHIR id: 1 to \(ResourceID.charactersMax) of A-Z a-z 0-9 - . are allowed",
                 expression: "id")
         }
@@ -82,7 +82,8 @@ package struct KeptResource: Sendable {
         if isEdit || tree["meta"]?["lastUpdated"] != nil { Self.removeOrigin(from: &tree) }
         if let meta = tree["meta"] {
             guard case .object(var members) = meta else {
-                throw FHIRFailure(400, .structure, "meta is not an object", expression: "meta")
+                throw FHIRFailure(
+                    .invalidRequest, .structure, "meta is not an object", expression: "meta")
             }
             let before = members.members.count
             members["versionId"] = nil
@@ -131,19 +132,20 @@ package struct KeptResource: Sendable {
         -> JSONObject
     {
         guard case .object(let tree) = resource else {
-            throw FHIRFailure(400, .structure, "The resource must be a JSON object")
+            throw FHIRFailure(.invalidRequest, .structure, "The resource must be a JSON object")
         }
         guard let named = tree["resourceType"]?.string else {
             throw FHIRFailure(
-                400, .required, "The resource has no resourceType", expression: "resourceType")
+                .invalidRequest, .required, "The resource has no resourceType",
+                expression: "resourceType")
         }
         if named != type {
             throw FHIRFailure(
-                400, .value, "The resource's resourceType is not \(type)",
+                .invalidRequest, .value, "The resource's resourceType is not \(type)",
                 expression: "resourceType")
         }
         if let id = tree["id"], id.string == nil {
-            throw FHIRFailure(400, .value, "id is not a string", expression: "id")
+            throw FHIRFailure(.invalidRequest, .value, "id is not a string", expression: "id")
         }
         return tree
     }
@@ -151,11 +153,11 @@ package struct KeptResource: Sendable {
     private static func failure(_ token: RecordTerms.Token) -> FHIRFailure {
         token.bytes > RecordTerms.tokenBytesMax
             ? FHIRFailure(
-                422, .tooLong,
+                .brokenRule, .tooLong,
                 "System and value of search parameter 'identifier' have \(token.bytes) bytes, the limit is "
                     + "\(RecordTerms.tokenBytesMax)")
             : FHIRFailure(
-                422, .value,
+                .brokenRule, .value,
                 "The value for search parameter 'identifier' contains the character U+0000. Remove it"
             )
     }
@@ -173,7 +175,7 @@ package struct KeptResource: Sendable {
         return .object(tree)
     }
 
-    /// - Throws: 410 if the record is not a resource, 500 if it is damaged.
+    /// - Throws: `noLongerKept` if the record is not a resource, `fault` if it is damaged.
     package static func rendered(_ record: Record) throws(FHIRFailure) -> JSONValue {
         guard let stored = try StoredResource(record) else {
             throw StoredResource.overwritten(record)

@@ -15,12 +15,12 @@ package struct StoredResource: Sendable {
 
     /// nil if the key names no resource, or the value is not JSON of that type and id.
     ///
-    /// - Throws: 500 if the record is damaged, which must not look like a missing resource.
+    /// - Throws: `fault` if the record is damaged, which must not look like a missing resource.
     package init?(_ record: Record) throws(FHIRFailure) {
         guard let key = ResourceKey(record.key) else { return nil }
         guard record.matchesChecksum else {
             throw FHIRFailure(
-                500, .exception,
+                .fault, .exception,
                 "Revision \(record.modRevision) of this record is corrupt: it fails its checksum. An operator should run spinectl doctor"
             )
         }
@@ -43,7 +43,7 @@ package struct StoredResource: Sendable {
     package static func overwritten(_ record: Record) -> FHIRFailure {
         let key = String(decoding: record.key, as: UTF8.self)
         return FHIRFailure(
-            410, .deleted,
+            .noLongerKept, .deleted,
             "Version \(record.modRevision) of \(key) was written through the key-value API and is "
                 + "not this FHIR resource, so it counts as a deletion. PUT \(key) replaces it",
             version: record.modRevision)

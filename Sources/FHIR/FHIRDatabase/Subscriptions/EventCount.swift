@@ -70,7 +70,7 @@ extension Partition {
     ///
     /// - Parameter epoch: of this partition's cursor.
     /// - Returns: nil if the event has been delivered.
-    /// - Throws: 503 if the Subscription has been switched off since that cursor began.
+    /// - Throws: `unavailable` if the Subscription has been switched off since that cursor began.
     package func eventNumber(at position: VersionPosition, of id: String, epoch: Revision)
         async throws(FHIRFailure) -> Int?
     {

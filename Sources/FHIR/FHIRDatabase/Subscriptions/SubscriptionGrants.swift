@@ -11,7 +11,7 @@ import Threading
 /// Both the creator's and the last writer's apply. Otherwise an administrator's edit would widen a patient's
 /// Subscription, or a writer could redirect the notifications of a more privileged creator.
 package enum SubscriptionGrants {
-    /// Search scopes of one grant; with more, the write is 422.
+    /// Search scopes of one grant; with more, the write is refused.
     static let scopesMax = 400
 
     fileprivate enum Party: String, CaseIterable {
@@ -112,7 +112,7 @@ extension KeptResource {
             of: writer, criteria: tree["criteria"]?.string ?? "")
         guard own.count <= SubscriptionGrants.scopesMax + 1 else {
             throw FHIRFailure(
-                422, .tooCostly,
+                .brokenRule, .tooCostly,
                 "A token that writes a Subscription may have at most \(SubscriptionGrants.scopesMax) search scopes"
             )
         }

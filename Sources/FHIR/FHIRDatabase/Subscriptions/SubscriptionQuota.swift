@@ -60,6 +60,7 @@ struct SubscriptionQuota: Sendable {
 
     private static func overQuota(_ resource: KeptResource, _ limit: String) -> FHIRFailure {
         resource.located(
-            FHIRFailure(422, .businessRule, "\(limit): delete one, or set its status to off"))
+            FHIRFailure(
+                .brokenRule, .businessRule, "\(limit): delete one, or set its status to off"))
     }
 }

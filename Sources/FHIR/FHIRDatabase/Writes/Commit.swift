@@ -40,7 +40,7 @@ final class Commit: Sendable {
             try await writes.wasValidated
             ? sent.map { _ in [] }
             : Validation(validating).validate(sent, base: base, wantsWarnings: wantsWarnings)
-        assert(
+        precondition(
             findings.count == writes.resources.count,
             "\(writes.resources.count) resources have \(findings.count) lists of findings")
         let unmatched: [Bytes: String] =
@@ -111,14 +111,14 @@ final class Commit: Sendable {
 
     /// The messages leave out the keys, which may be NHS numbers.
     private static func checkInvariants(of checked: WriteSet, from given: WriteSet) {
-        assert(
+        precondition(
             checked.deletions == given.deletions
-                && checked.resources.map(\.key).starts(with: given.resources.map(\.key)),
+                && checked.resources.starts(with: given.resources) { $0.key == $1.key },
             "a check has dropped or reordered a write")
-        assert(
+        precondition(
             checked.compares.starts(with: given.compares)
                 && checked.observed.starts(with: given.observed)
-                && checked.guards.map(\.criteria).starts(with: given.guards.map(\.criteria)),
+                && checked.guards.starts(with: given.guards) { $0.criteria == $1.criteria },
             "a check has dropped a condition of the write")
     }
 
@@ -186,7 +186,7 @@ final class Commit: Sendable {
                 guard let record = try view.record(key) else { continue }
                 guard record.matchesChecksum || !keepsLabels else {
                     throw FHIRFailure(
-                        409, .conflict,
+                        .conflicting, .conflict,
                         "The stored version of \(String(decoding: key, as: UTF8.self)) fails its checksum, so its security "
                             + "labels and tags cannot be kept. Send them in meta, with the meta.versionId and If-Match of version \(record.modRevision)"
                     )
@@ -232,7 +232,7 @@ final class Commit: Sendable {
             applied = try await db.router.apply(writes, base: base, in: db)
         } catch {
             // The write may have been applied.
-            if error.status == 504 {
+            if error.kind == .outcomeUnknown {
                 for resource in writes.resources {
                     audit.noteWritten(resource.key, resource.filing, RecordUse(.write))
                 }

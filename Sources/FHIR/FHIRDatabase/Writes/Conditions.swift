@@ -15,7 +15,7 @@ package struct Conditions: Sendable {
 
     /// For a caller that will see or change the match.
     ///
-    /// - Throws: 403 if the record policy hides it.
+    /// - Throws: `denied` if the record policy hides it.
     package func matches(_ type: String, criteria: [QueryItem]) async throws(FHIRFailure) -> Matches
     {
         var found = try await target(type, criteria: criteria)
@@ -43,7 +43,8 @@ package struct Conditions: Sendable {
     {
         try db.access.require(.some(.search, of: type))
         if items.isEmpty {
-            throw FHIRFailure(400, .required, "A conditional interaction needs search criteria")
+            throw FHIRFailure(
+                .invalidRequest, .required, "A conditional interaction needs search criteria")
         }
         for item in items { try Self.checkNotBlank(item) }
         let identity = Set(items + [QueryItem(name: "_type", value: type)])
@@ -62,7 +63,7 @@ package struct Conditions: Sendable {
         }
         guard isBlank else { return }
         throw FHIRFailure(
-            400, .value,
+            .invalidRequest, .value,
             "The criterion '\(item.name.prefix(100))' has a blank value, so it could match somebody else's resource. Give its value"
         )
     }
@@ -107,7 +108,7 @@ package struct Conditions: Sendable {
         if matches.count > 1 { throw multipleMatches(type) }
         guard isComplete else {
             throw FHIRFailure(
-                400, .tooCostly,
+                .invalidRequest, .tooCostly,
                 "The criteria need too many resources to be examined. Add a parameter that few match"
             )
         }
@@ -115,7 +116,7 @@ package struct Conditions: Sendable {
     }
 
     package static func multipleMatches(_ type: String) -> FHIRFailure {
-        FHIRFailure(412, .multipleMatches, "More than one \(type) matches the criteria")
+        FHIRFailure(.unmetCondition, .multipleMatches, "More than one \(type) matches the criteria")
     }
 }
 
@@ -125,7 +126,7 @@ extension SearchView {
         var search = Search(self, types: [type])
         for item in items where try !search.addFilter(item.name, item.value) {
             throw FHIRFailure(
-                400, .notSupported,
+                .invalidRequest, .notSupported,
                 "Search parameter '\(item.name)' is not known or not supported for this type")
         }
         return search

@@ -48,7 +48,7 @@ extension Database {
         // The leader repeats what fails.
         for mark in pending { try? await listWrites(for: mark) }
         try await endReview(ofErased: type, id)
-        guard count > 0 else { throw FHIRFailure(404, .notFound, "\(name) is not known") }
+        guard count > 0 else { throw FHIRFailure(.missing, .notFound, "\(name) is not known") }
         return count
     }
 
@@ -63,7 +63,7 @@ extension Database {
             return try await call(ExpungeCall(key: key), in: holder)
         } catch {
             // The Patient may be gone, and its records then need their review.
-            if isSent, error.status == 504 || error.status == 500 { throw error }
+            if isSent, error.kind == .outcomeUnknown || error.kind == .fault { throw error }
             throw await withdraw(pending, after: error)
         }
     }

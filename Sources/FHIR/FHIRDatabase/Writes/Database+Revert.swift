@@ -32,7 +32,8 @@ package struct Reversion: Sendable {
                 || key.starts(with: rules.organisations.keyPrefix)
         else {
             throw FHIRFailure(
-                400, .value, "Only a resource, a receipt or the directory can be reverted")
+                .invalidRequest, .value,
+                "Only a resource, a receipt or the directory can be reverted")
         }
         writes = WriteSet(compares: (expected.map(Precondition.version) ?? .absent).compares(key))
         writes.isRevert = true

@@ -45,7 +45,7 @@ struct LinkResolver: Sendable {
         if let record = known[reference] { return record }
         guard known.count < db.limits.conditionalReferencesMax else {
             throw FHIRFailure(
-                413, .tooCostly,
+                .oversized, .tooCostly,
                 "The request has more than \(db.limits.conditionalReferencesMax) conditional references. Split it"
             )
         }
@@ -60,13 +60,13 @@ struct LinkResolver: Sendable {
             ).record
         else {
             throw FHIRFailure(
-                412, .notFound,
+                .unmetCondition, .notFound,
                 "A conditional reference matches no \(type). Create that resource first, or correct the criteria"
             )
         }
         guard !writes.deletions.contains(match.key) else {
             throw FHIRFailure(
-                400, .conflict,
+                .invalidRequest, .conflict,
                 "A conditional reference matches a \(type) that another entry deletes")
         }
         writes.observed += Precondition.version(match.modRevision).compares(match.key)
@@ -152,7 +152,7 @@ struct LocalLinks: Sendable {
 extension FHIRFailure {
     package static func unresolved(reference: String) -> FHIRFailure {
         FHIRFailure(
-            400, .notFound,
+            .invalidRequest, .notFound,
             "No entry has the fullUrl and version of the reference \(reference.prefix(200)). "
                 + "Send both resources in one transaction, or refer to a stored one as Type/id")
     }

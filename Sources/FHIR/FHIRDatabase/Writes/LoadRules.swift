@@ -113,7 +113,8 @@ package struct LoadRules: Sendable {
         case "Patient", "Bundle": return
         case "SearchParameter":
             if let problem = Parameter.problem(withDefinition: .object(resource.tree)) {
-                throw FHIRFailure(422, .invalid, "The SearchParameter cannot be active: \(problem)")
+                throw FHIRFailure(
+                    .brokenRule, .invalid, "The SearchParameter cannot be active: \(problem)")
             }
             if UniqueParameter.added(by: [resource.tree], to: []).isEmpty { return }
             throw Self.refusal("a unique parameter")
@@ -136,12 +137,12 @@ package struct LoadRules: Sendable {
         }
         guard let first = issues.first(where: { $0.severity == .error }) else { return }
         guard mode == .strict else { return warn(.invalid) }
-        throw FHIRFailure(422, .invalid, "\(first.location): \(first.message)")
+        throw FHIRFailure(.brokenRule, .invalid, "\(first.location): \(first.message)")
     }
 
     private static func refusal(_ subject: String) -> FHIRFailure {
         FHIRFailure(
-            422, .notSupported,
+            .brokenRule, .notSupported,
             "a load cannot take \(subject); use `spinectl fhir import` for it afterwards")
     }
 }

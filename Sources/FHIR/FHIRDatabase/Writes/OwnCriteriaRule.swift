@@ -103,7 +103,7 @@ package struct OwnCriteriaRule: Sendable {
             SearchValue.split(item.value, at: ",").count > 1
             ? ". A comma separates alternatives: write one within a value as \\," : ""
         return FHIRFailure(
-            400, .invalid,
+            .invalidRequest, .invalid,
             "The resource does not match the request's own criterion '\(item.name.prefix(100))', \(effect)\(hint)"
         )
     }

@@ -34,12 +34,13 @@ package enum Precondition: Hashable, Sendable {
         case (nil, "*"): self = .absent
         case (let tag?, nil):
             guard let version = EntityTag.parse(tag) else {
-                throw FHIRFailure(400, .value, "If-Match takes one ETag such as W/\"17\", or *")
+                throw FHIRFailure(
+                    .invalidRequest, .value, "If-Match takes one ETag such as W/\"17\", or *")
             }
             self = .version(version)
         default:
             throw FHIRFailure(
-                400, .notSupported,
+                .invalidRequest, .notSupported,
                 "A write takes either If-Match or If-None-Match: *. Send only one, and no ETag in If-None-Match"
             )
         }
@@ -83,15 +84,17 @@ package enum Precondition: Hashable, Sendable {
 
     /// For a conditional interaction whose criteria match nothing.
     package func checkWithoutMatch(_ type: String) throws(FHIRFailure) {
-        guard isMet(by: nil) else { throw FHIRFailure(412, .conflict, "No \(type) matches") }
+        guard isMet(by: nil) else {
+            throw FHIRFailure(.unmetCondition, .conflict, "No \(type) matches")
+        }
     }
 
     package func failure(_ type: String, _ id: String) -> FHIRFailure {
         switch self {
-        case .absent: FHIRFailure(412, .conflict, "\(type)/\(id) exists already")
+        case .absent: FHIRFailure(.unmetCondition, .conflict, "\(type)/\(id) exists already")
         default:
             FHIRFailure(
-                412, .conflict,
+                .unmetCondition, .conflict,
                 "\(type)/\(id) is not at the version in If-Match. Read it again, and repeat the change with its current ETag"
             )
         }

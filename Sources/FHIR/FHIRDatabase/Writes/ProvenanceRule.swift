@@ -42,11 +42,16 @@ struct ProvenanceRule: Sendable {
             writes = extended
             sent.note(refusal: nil)
         } catch {
-            if !sent.isRequired, [400, 403, 412, 413, 422].contains(error.status) {
+            if !sent.isRequired,
+                [.invalidRequest, .denied, .unmetCondition, .oversized, .brokenRule].contains(
+                    error.kind)
+            {
                 return sent.note(refusal: error.diagnostics)
             }
             var failure = error
-            if error.status != 409 { failure.diagnostics = "X-Provenance: " + error.diagnostics }
+            if error.kind != .conflicting {
+                failure.diagnostics = "X-Provenance: " + error.diagnostics
+            }
             throw failure
         }
     }
@@ -65,7 +70,7 @@ struct ProvenanceRule: Sendable {
             } + deleted)
         guard groups.count * template.serialized().count <= db.limits.bodyBytesMax else {
             throw FHIRFailure(
-                413, .tooCostly,
+                .oversized, .tooCostly,
                 "Its \(groups.count) copies exceed \(db.limits.bodyBytesMax) bytes. Split the transaction"
             )
         }

@@ -30,7 +30,7 @@ struct ReferentialIntegrity: Sendable {
                         let isConfined = view.isConfined(ResourceKey(key)?.type ?? "")
                         throw resource.located(
                             FHIRFailure(
-                                422, .notFound,
+                                .brokenRule, .notFound,
                                 "The resource refers to \(String(decoding: key, as: UTF8.self)), which does not exist"
                                     + (isConfined ? " or is outside the scopes for reading" : "")
                             ))
@@ -46,7 +46,7 @@ struct ReferentialIntegrity: Sendable {
                 ) {
                     let name: String? = try view.resource(other.key) == nil ? nil : other.name
                     var failure = FHIRFailure(
-                        409, .businessRule,
+                        .conflicting, .businessRule,
                         "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name ?? "another resource") refers to it"
                     )
                     failure.cause = name.map { .referredTo(by: $0) }

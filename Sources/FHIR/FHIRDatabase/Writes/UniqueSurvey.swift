@@ -28,7 +28,7 @@ final class UniqueSurvey: Sendable {
     ) async throws(FHIRFailure) -> WriteGuard {
         guard db.router.hasWholeViews || db.clusterLevel >= .six else {
             throw FHIRFailure(
-                422, .notSupported,
+                .brokenRule, .notSupported,
                 "A unique parameter over this many resources of a partitioned base needs cluster level 6 (spinectl upgrade status)"
             )
         }
@@ -115,7 +115,7 @@ struct UniqueValuesCall: PartitionCall {
         let tree: JSONObject = try JSONParser.parse(definition).object ?? JSONObject()
         let defined: [UniqueParameter] = UniqueParameter.added(by: [tree], to: [])
         guard let unique = defined.first(where: { $0.type == type }) else {
-            throw FHIRFailure(500, .exception, "This member cannot apply the unique parameter")
+            throw FHIRFailure(.fault, .exception, "This member cannot apply the unique parameter")
         }
         var range: KeyRange = .prefix(prefix)
         if let after { range.lower = after + [0] }
@@ -135,7 +135,7 @@ struct UniqueValuesCall: PartitionCall {
     {
         guard since.next >= reader.historyFloor else {
             throw FHIRFailure(
-                409, .conflict,
+                .conflicting, .conflict,
                 "The history was compacted while the stored resources were compared. Send the request again"
             )
         }

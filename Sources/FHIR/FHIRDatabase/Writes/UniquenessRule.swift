@@ -26,7 +26,7 @@ struct Uniqueness: Sendable {
 
     /// Adds the conditions under which the result holds.
     func protect(_ writes: inout WriteSet) {
-        assert(
+        precondition(
             guards.allSatisfy { $0.since == guards[0].since },
             "the guards of unique values have the revisions \(guards.map(\.since))")
         precondition(!outdatesCriteria, "a write with a duplicate would be applied")
@@ -53,7 +53,7 @@ struct UniquenessRule: Sendable {
     var usesCopy = true
     let survey = UniqueSurvey()
 
-    /// - Throws: 409 for a duplicate.
+    /// - Throws: `conflicting` for a duplicate.
     func check(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
         let known = try await db.router.uniqueParameters(in: db)
         let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
@@ -92,7 +92,7 @@ struct UniquenessRule: Sendable {
                 definitions.contains(where: $0.isShadowed)
             }) {
                 throw FHIRFailure(
-                    409, .duplicate,
+                    .conflicting, .duplicate,
                     "SearchParameter/\(taken.source) defines '\(taken.code)' of \(taken.type) as unique. Update that resource, or choose another code"
                 )
             }
@@ -174,7 +174,7 @@ struct UniquenessRule: Sendable {
             }
         }
         let failure = FHIRFailure(
-            409, .duplicate,
+            .conflicting, .duplicate,
             "The parameter '\(code)' must be unique, but \(name(duplicate.second)) and \(name(duplicate.first)) share a value"
         )
         guard case .written(let number) = duplicate.second else { return failure }

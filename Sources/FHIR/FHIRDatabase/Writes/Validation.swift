@@ -51,7 +51,9 @@ package struct Validation: Sendable {
         var metered = try Definitions(db).terminology(view)
         metered.charge = { [budget] steps in
             budget.charge(steps)
-            if budget.isExhausted { throw FHIRFailure(422, .tooCostly, budget.exhaustedMessage) }
+            if budget.isExhausted {
+                throw FHIRFailure(.brokenRule, .tooCostly, budget.exhaustedMessage)
+            }
         }
         return metered
     }
@@ -159,7 +161,7 @@ package struct Validation: Sendable {
         else { return }
         db.settings.metrics.invalidRejected.add()
         var failure = FHIRFailure(
-            first.code == .structure && !byProfile ? 400 : 422, .invalid,
+            first.code == .structure && !byProfile ? .invalidRequest : .brokenRule, .invalid,
             "\(first.location): \(first.message)", expression: first.location)
         failure.issues = issues.filter { $0.severity == .error }
         throw resource.located(failure)
@@ -173,7 +175,7 @@ package struct Validation: Sendable {
         }
         if let problem = Parameter.problem(withDefinition: .object(resource.tree)) {
             var failure = FHIRFailure(
-                422, .invalid, "The SearchParameter cannot be active: \(problem)")
+                .brokenRule, .invalid, "The SearchParameter cannot be active: \(problem)")
             failure.cause = problem.isCommon ? .onlyAsDraft : nil
             throw resource.located(failure)
         }

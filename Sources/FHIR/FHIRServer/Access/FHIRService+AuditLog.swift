@@ -83,8 +83,7 @@ extension FHIRService {
         if !audit.admission.auditsReads, audit.admission.actor != nil {
             let event = FHIRAuditEvent(
                 interaction: FHIRInteraction.auditLog.rawValue, isWrite: false, isDenied: false,
-                status: 200,
-                resources: [], patients: [patient])
+                outcome: .done, resources: [], patients: [patient])
             if let denial = await audit.gatekeeper.record(event, audit.admission) {
                 throw FHIRFailure(denial)
             }

@@ -24,7 +24,7 @@ extension RequestAudit {
     func noteFailure(_ failure: FHIRFailure, of request: FHIRRequest) {
         guard failure.isDeniedByScope else { return }
         noteDenial(
-            of: Self.name(request), isWrite: request.isWrite, status: failure.status,
+            of: Self.name(request), isWrite: request.isWrite, outcome: .failed(failure.kind),
             resource: failure.deniedResource, asked: PatientClues(request))
     }
 
@@ -33,7 +33,9 @@ extension RequestAudit {
     /// - Parameter isFirst: the request gets an event even if it touched no resource.
     /// - Returns: the failure to send instead of the response, if the gatekeeper withholds the data.
     func flush(_ request: FHIRRequest, status: Int, isFirst: Bool = true) async -> FHIRFailure? {
-        await flush(Self.name(request), isWrite: request.isWrite, status: status, isFirst: isFirst)
+        await flush(
+            Self.name(request), isWrite: request.isWrite, outcome: FHIROutcome(status: status),
+            isFirst: isFirst)
     }
 
     private static func name(_ request: FHIRRequest) -> String {

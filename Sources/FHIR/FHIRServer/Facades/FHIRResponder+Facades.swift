@@ -87,14 +87,15 @@ extension FHIRResponder {
                 var asked = PatientClues()
                 addAsked(to: &asked)
                 audit.noteDenial(
-                    of: name, isWrite: isWrite, status: status, resource: operation?.resource,
+                    of: name, isWrite: isWrite, outcome: FHIROutcome(status: status),
+                    resource: operation?.resource,
                     asked: asked)
             } else {
                 audit.noteClues(isWrite: isWrite, addAsked)
                 if let resource = operation?.resource { audit.noteNamed(resource) }
             }
             let withheld = await FHIRContext.$current.withValue(context) {
-                await audit.flush(name, isWrite: isWrite, status: status)
+                await audit.flush(name, isWrite: isWrite, outcome: FHIROutcome(status: status))
             }
             if let withheld { result = Self.response(of: mounted.facade, for: withheld) }
         }

@@ -376,7 +376,7 @@ package struct SubscriptionWorker: Sendable {
                 version: notification.subject == nil ? notification.version.modRevision : nil)
             audit.noteRead(subscription)
             let withheld = await audit.flush(
-                "notification", isWrite: false, status: 200,
+                "notification", isWrite: false, outcome: .done,
                 destination: hook.endpoint.authority)
             if let withheld { throw withheld }
             return nil

@@ -139,7 +139,9 @@ extension FHIRService {
         } catch var failure as FHIRFailure {
             // A value that only selects data is not the request's target.
             if parameters.group != nil, failure.status == 404 || failure.code == .deleted {
-                (failure.status, failure.code, failure.expression) = (400, .notFound, "group")
+                (failure.kind, failure.code, failure.expression) = (
+                    .invalidRequest, .notFound, "group"
+                )
                 failure.version = nil
             } else if failure.status == 400, failure.code == .notFound {
                 failure.expression = "patient"

@@ -40,7 +40,7 @@ struct ExceptionRequest: Sendable {
     init(bytes: Bytes) throws {
         guard let all = try JSONParser.parse(bytes).array,
             let verb = all.first?.string.flatMap(Verb.init)
-        else { throw FHIRFailure(500, .exception, "Another member has sent an unknown request") }
+        else { throw FHIRFailure(.fault, .exception, "Another member has sent an unknown request") }
         self.init(verb, Array(all.dropFirst()))
     }
 

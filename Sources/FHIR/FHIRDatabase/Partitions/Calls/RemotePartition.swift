@@ -45,7 +45,7 @@ package struct RemotePartition {
                 let reason =
                     "the reply of partition \(base).\(number) cannot be decoded: \(error)"
                 throw Call.kind.mayRepeat
-                    ? FHIRFailure(500, .exception, reason)
+                    ? FHIRFailure(.fault, .exception, reason)
                     : FHIRFailure(.outcomeUnknown(reason: reason))
             }
         }

@@ -143,37 +143,6 @@ extension FHIRAccess: WireValue {
     }
 }
 
-extension FHIRFailure: WireValue {
-    func write(to wire: inout ByteWriter) {
-        wire.put(
-            status, code.rawValue, diagnostics, retryAfterSeconds, isStoreUnavailable,
-            isDeniedByScope, challenge, deniedResource)
-        // Last in a reply, where 0.5.0 neither writes nor reads it.
-        switch cause {
-        case .closed: wire.put(1)
-        case .referredTo(let name): wire.put(2, name)
-        case .onlyAsDraft: wire.put(3)
-        case nil: break
-        }
-    }
-
-    init(from wire: inout ByteReader) throws {
-        self.init(
-            try wire.take(), IssueCode(rawValue: try wire.take()) ?? .exception, try wire.take(),
-            retryAfterSeconds: try wire.takeOptional())
-        (isStoreUnavailable, isDeniedByScope) = try (wire.take(), wire.take())
-        // The sender's `Partition.run` has seen to that.
-        namesPartition = isStoreUnavailable
-        (challenge, deniedResource) = try (wire.takeOptional(), wire.takeOptional())
-        switch wire.remaining > 0 ? try Int(from: &wire) : 0 {
-        case 1: cause = .closed
-        case 2: cause = .referredTo(by: try wire.take())
-        case 3: cause = .onlyAsDraft
-        default: break
-        }
-    }
-}
-
 extension Search.Cursor: WireValue {
     func write(to wire: inout ByteWriter) {
         switch self {

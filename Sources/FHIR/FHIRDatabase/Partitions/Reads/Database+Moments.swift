@@ -85,7 +85,8 @@ extension Database {
                     // A partition refuses the moment if retention has passed it, or if its base was created again and
                     // has had its first write since. The client did not choose the moment, so a new one will do.
                     let failure = FHIRFailure(wrapping: error)
-                    guard failure.status == 410, failure.code == .notFound, retriesLeft > 0 else {
+                    guard failure.kind == .noLongerKept, failure.code == .notFound, retriesLeft > 0
+                    else {
                         throw error
                     }
                     if provisionalLeft > 0 { provisionalLeft -= 1 } else { retriesLeft -= 1 }

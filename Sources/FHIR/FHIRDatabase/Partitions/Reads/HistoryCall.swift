@@ -63,7 +63,7 @@ struct HistoryCall: PartitionCall {
             guard let stoppedAt else { return reply }
             guard count > 0 else {
                 throw FHIRFailure(
-                    400, .tooCostly, "There are too many versions to count. Add _since")
+                    .invalidRequest, .tooCostly, "There are too many versions to count. Add _since")
             }
             reply.page.next = .after(stoppedAt)
             return reply

@@ -74,7 +74,7 @@ struct MergedPage<Value: WireValue> {
     }
 
     mutating func add(_ page: PartitionPage<Value>, of partition: Int, from cursor: Search.Cursor) {
-        assert(
+        precondition(
             streams[partition]?.items.isEmpty != false,
             "a page of partition \(partition) replaces results that have not been taken")
         streams[partition] = Stream(
@@ -86,7 +86,7 @@ struct MergedPage<Value: WireValue> {
     /// - Returns: the cursors of those partitions; none if the page is complete.
     mutating func advance() -> [Int: Search.Cursor] {
         defer {
-            assert(
+            precondition(
                 values.count <= count && (values.isEmpty || toSkip == 0),
                 "\(values.count) of \(count) results were taken, with \(toSkip) left to skip")
         }

@@ -74,7 +74,7 @@ extension Searcher {
         let skipped = token.cursors.isEmpty ? token.offset ?? 0 : 0
         guard skipped <= db.limits.partitionedOffsetMax else {
             throw FHIRFailure(
-                400, .tooCostly,
+                .invalidRequest, .tooCostly,
                 "_offset may be at most \(db.limits.partitionedOffsetMax) in a partitioned base. Follow the next links instead"
             )
         }
@@ -121,7 +121,7 @@ extension Searcher {
         noteSelected(by: replies)
         guard search.merged.toSkip == 0 || cursors.isEmpty else {
             throw FHIRFailure(
-                400, .tooCostly,
+                .invalidRequest, .tooCostly,
                 "_offset is beyond the resources that one request may examine. Follow the next links instead"
             )
         }

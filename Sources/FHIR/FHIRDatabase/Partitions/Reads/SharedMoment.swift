@@ -51,11 +51,13 @@ final class SharedMoment: Sendable {
         }
     }
 
-    /// - Parameter failure: of the partitions' calls. One such as 404 is a result, which depends on the moment too.
+    /// - Parameter failure: of the partitions' calls. One such as `missing` is a result, which depends on the moment too.
     func note(_ partitions: Set<Int>, _ failure: FHIRFailure? = nil) {
         noted.withLock { needs in
-            if failure?.status ?? 200 < 500 { needs.partitions.formUnion(partitions) }
-            if failure?.status == 410, failure?.code == .notFound { needs.hasExpired = true }
+            if failure?.isResult ?? true { needs.partitions.formUnion(partitions) }
+            if failure?.kind == .noLongerKept, failure?.code == .notFound {
+                needs.hasExpired = true
+            }
         }
     }
 }

@@ -41,7 +41,7 @@ struct PartCall: PartitionCall {
         case .decide(let id, _, let votes, nil): return .decide(id, part, votes, nil)
         default:
             throw FHIRFailure(
-                500, .exception,
+                .fault, .exception,
                 "A part of a transaction came with another command than prepare or decide")
         }
     }
@@ -97,7 +97,7 @@ final class PartTransport: GroupTransport {
                 } catch { return .failure(error) }
             }.get()
         } catch {
-            guard error.status != 504 else { return .unknown }
+            guard error.kind != .outcomeUnknown else { return .unknown }
             failures.withLock { $0[call.group] = error }
             return .unserved
         }

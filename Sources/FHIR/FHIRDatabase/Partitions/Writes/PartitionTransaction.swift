@@ -62,11 +62,16 @@ struct PartitionTransaction: Sendable {
             parts[partition] = parts[partition] ?? empty
             holdChanges[partition, default: []].append(put)
         }
-        assert(partsHoldAllWrites, "the parts of a transaction differ from its writes")
-        assert(partsHoldAllGuards, "the parts of a transaction lack a guard")
+        precondition(partsHoldAllWrites, "the parts of a transaction differ from its writes")
+        precondition(
+            writes.guards.isEmpty || partsHoldAllGuards, "the parts of a transaction lack a guard")
     }
 
     private var partsHoldAllWrites: Bool {
+        if parts.count == 1, let only = parts[placement.main] {
+            return only.deletions == writes.deletions
+                && only.resources.count == writes.resources.count
+        }
         let keys: [Bytes] = writes.deletions + writes.resources.map(\.key)
         let placed: [Int: [Bytes]] = parts.mapValues { $0.deletions + $0.resources.map(\.key) }
         return placed.filter { !$0.value.isEmpty }

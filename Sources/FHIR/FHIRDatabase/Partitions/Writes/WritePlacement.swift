@@ -87,11 +87,11 @@ struct WritePlacement: Sendable {
     }
 
     private func checkInvariants(for writes: WriteSet, _ layout: PartitionLayout) {
-        assert(
+        precondition(
             writes.resources.allSatisfy {
                 $0.type != "Patient" || partition(of: $0.key) == layout.home(of: $0.id)
             }, "a Patient would be stored outside its home partition")
-        assert(
+        precondition(
             writes.resources.allSatisfy {
                 !$0.hasNewID || unclaimed.contains($0.key)
                     || partition(of: $0.key) == layout.directory(of: $0.key).partition
@@ -109,7 +109,7 @@ struct WritePlacement: Sendable {
     private static func key(of compare: Compare) throws -> Bytes {
         guard compare.range.end == .single || isInFirst(compare.range.lower) else {
             throw FHIRFailure(
-                422, .notSupported,
+                .brokenRule, .notSupported,
                 "A partitioned base cannot enforce a condition on all of \(String(decoding: compare.range.lower, as: UTF8.self))"
             )
         }
