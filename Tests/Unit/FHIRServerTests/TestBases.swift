@@ -24,6 +24,9 @@ final class TestBases: FHIRBaseDirectory {
     private let all = Mutex<[String: FHIRBase]>([:])
     private let second = Mutex<[(TestRecordService, FHIRServerSettings)]>([])
     private let partitions = Mutex<TestPartitions?>(nil)
+    private let further = Mutex<
+        [(replicas: [(TestRecordService, FHIRServerSettings)], TestPartitions?)]
+    >([])
 
     init(_ layout: ServiceLayout) { name = layout == .shared ? "fhir" : "fhir-records" }
 
@@ -39,6 +42,28 @@ final class TestBases: FHIRBaseDirectory {
             return .unavailable(reason: "it is lost")
         }
         return all.withLock { $0[name] }.map { .here($0) } ?? .unknown
+    }
+
+    /// The partitions of the bases from `add`.
+    var furtherReplicas: [(TestRecordService, FHIRServerSettings)] {
+        further.withLock { $0.flatMap(\.replicas) }
+    }
+
+    /// Creates a further base.
+    func add(_ name: String, partitions count: Int?, beside fhir: FHIRClient) async throws {
+        let (settings, store) = (fhir.settings, try TestRecordService())
+        var base = FHIRBase(
+            name: name, records: store, gatekeeper: settings.gatekeeper, caches: FHIRCaches())
+        let parts = try count.map { try TestPartitions($0, settings.of(base)) }
+        base.partitioned = parts?.settings.partitioned
+        let replicas = parts?.replicas ?? [(store, settings.of(base))]
+        further.withLock { $0.append((replicas, parts)) }
+        all.withLock { $0[name] = base }
+        for (records, own) in replicas {
+            let indexer = FHIRIndexer(
+                records: records, settings: own.database, logger: Logger(label: "test"))
+            while try await indexer.step() {}
+        }
     }
 
     fileprivate func open(_ layout: ServiceLayout, beside fhir: FHIRClient) async throws {

@@ -21,7 +21,8 @@ struct TestRestorePoint {
 
     init(_ fhir: FHIRClient, _ bases: TestBases) throws {
         groups = try
-            (bases.replicas + (bases.name == "fhir" ? [] : [(fhir.service, fhir.settings)]))
+            (bases.replicas + bases.furtherReplicas
+            + (bases.name == "fhir" ? [] : [(fhir.service, fhir.settings)]))
             .map {
                 (
                     $0, Database(records: $0, settings: $1.database), $0.status.appliedIndex,

@@ -48,7 +48,7 @@ struct LifeCaller {
     func mayOverride(_ rule: LifeModel.Rule, on channel: Channel) -> Bool {
         guard channel != .notification else { return false }
         return switch rule {
-        case .scope: false
+        case .scope, .unowned: false
         case .optOut: kind == .overrider && channel != .service
         case .label, .restriction: kind == .trusted || kind == .emergency && channel != .console
         }

@@ -3,12 +3,21 @@ struct LifeModel {
     enum Rule: String {
         case scope, label, restriction
         case optOut = "opt-out"
+        /// A Binary that nothing owns is for its author and administrators.
+        case unowned
     }
 
     /// A word that occurs only in one kind of data of one record.
     struct Marker: Hashable {
         enum Kind: String, CaseIterable {
-            case home, given, summary, allergy, labelled, pointer, dosage
+            case home, given, summary, labelled, pointer, dosage
+            /// Allergies whose patient is `Patient/NUMBER`, an identifier, a version of the base's copy, a URL in their own
+            /// base, and a URL in PDS's base.
+            case allergy, numbered, versioned, absolute, external
+            /// Binaries of a restricted letter, of a letter that is open until it is sealed, and of no letter.
+            case letter, notice, orphan
+
+            static let allergies: [Kind] = [.allergy, .numbered, .versioned, .absolute, .external]
         }
 
         static let prefix = "zq"
@@ -39,6 +48,8 @@ struct LifeModel {
         var consent = Consent.given
         var isDead = false
         var isInvalidated = false
+        /// Its open letter has been labelled.
+        var isSealed = false
         var nomination: String?
     }
 
@@ -56,6 +67,11 @@ struct LifeModel {
         }
         records.append(Record())
         return records.count - 1
+    }
+
+    /// In turn, the general base has a copy of the Patient under the number, no copy, and one under an id of its own.
+    func copyID(_ record: Int) -> String? {
+        [records[record].number, nil, "copy\(record)"][record % 3]
     }
 
     var living: [Int] { records.indices.filter { survivor($0) == $0 && !isDead($0) } }
@@ -103,10 +119,17 @@ struct LifeModel {
             case .home: label != ""
             case .given: label == "V"
             case .summary, .pointer, .dosage: label != "" && channel != .service
-            case .allergy, .labelled: false
+            case .allergy, .numbered, .versioned, .absolute, .external: false
+            case .labelled, .letter, .notice, .orphan: false
             }
         var rules: [Rule] = isRestricted ? [.restriction] : []
-        if marker.kind == .labelled, caller.isUser { rules.append(.label) }
+        let isSealed: Bool = marker.kind == .notice && records[marker.record].isSealed
+        if marker.kind == .labelled || marker.kind == .letter || isSealed, caller.isUser {
+            rules.append(.label)
+        }
+        if marker.kind == .orphan, caller.kind != .user, !caller.administers(on: channel) {
+            rules.append(.unowned)
+        }
         if marker.kind == .summary, has(.refused, marker.record) { rules.append(.optOut) }
         return rules
     }

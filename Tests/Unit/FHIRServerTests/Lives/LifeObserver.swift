@@ -36,6 +36,7 @@ final class LifeObserver {
     /// The step and the script's row, for reports.
     var place = ""
     let bases: TestBases
+    let layout: LifeLayout
     private(set) var coverage: RouteCoverage
     private(set) var violations: [(kind: String, detail: String)] = []
     /// By the prescriber's events.
@@ -45,9 +46,26 @@ final class LifeObserver {
     private let receiver = Receiver()
     private var subscribers: [(worker: SubscriptionWorker, caller: LifeCaller, route: String)] = []
 
-    init(_ fhir: FHIRClient, _ gatekeeper: TestGatekeeper, _ bases: TestBases) {
-        (self.fhir, self.gatekeeper, self.bases) = (fhir, gatekeeper, bases)
+    init(_ fhir: FHIRClient, _ gatekeeper: TestGatekeeper, _ bases: TestBases, _ layout: LifeLayout)
+    {
+        (self.fhir, self.gatekeeper, self.bases, self.layout) = (fhir, gatekeeper, bases, layout)
         coverage = RouteCoverage(fhir.settings.facades)
+    }
+
+    /// The other bases cannot reach PDS's, so they may refuse a request. Clients can still reach it.
+    var isPDSLost: Bool {
+        get { bases.isPDSLost.withLock { $0 } }
+        set { bases.isPDSLost.withLock { $0 = newValue } }
+    }
+
+    /// The first two violations of each kind in each row.
+    var summary: [String] {
+        var counts: [String: Int] = [:]
+        return violations.compactMap { kind, detail in
+            let row = kind + detail.drop { $0 != "," }.prefix(16)
+            counts[row, default: 0] += 1
+            return counts[row, default: 0] <= 2 ? "\(kind): \(detail)" : nil
+        }
     }
 
     func restorePoint() throws -> TestRestorePoint { try TestRestorePoint(fhir, bases) }
@@ -66,7 +84,9 @@ final class LifeObserver {
     func channel(of request: RuleRequest) -> LifeCaller.Channel {
         let first = String(request.path.dropFirst().prefix { $0 != "/" && $0 != "?" })
         return first == "console"
-            ? .console : ["fhir", bases.name].contains(first) ? .fhir : .service
+            ? .console
+            : ["fhir", layout.eps, layout.scr, layout.nrl, layout.general].contains(first)
+                ? .fhir : .service
     }
 
     func send(_ request: RuleRequest, as caller: LifeCaller) async throws -> Reply {
@@ -79,7 +99,7 @@ final class LifeObserver {
         reply.markers = markers(in: reply.bytes)
         let routes = coverage.routes(of: request, on: channel)
         coverage.note(routes, by: caller.kind, succeeded: reply.isSuccess)
-        if routes.isEmpty || reply.status >= 500 {
+        if routes.isEmpty || reply.status >= 500 && !(isPDSLost && reply.status == 503) {
             report("failure", "\(name): \(reply.status) \(reply.text.prefix(400))")
         }
         // A response may repeat its request.
@@ -94,9 +114,10 @@ final class LifeObserver {
     }
 
     func subscribe(_ id: String, by request: RuleRequest, as caller: LifeCaller) {
-        let replicas =
-            request.path.hasPrefix("/\(bases.name)/")
-            ? bases.replicas : [(fhir.service, fhir.settings)]
+        let own = (bases.replicas + bases.furtherReplicas).filter {
+            request.path.hasPrefix("/\($0.1.database.mount)/")
+        }
+        let replicas = own.isEmpty ? [(fhir.service, fhir.settings)] : own
         let routes = RouteCoverage.notifications
         let isOfEPS = String(decoding: request.body ?? [], as: UTF8.self).contains("eps-exception")
         let route = channel(of: request) == .fhir ? routes.fhir : isOfEPS ? routes.eps : routes.pds
@@ -111,16 +132,22 @@ final class LifeObserver {
     /// A notification is judged by the rules at its delivery, which may be some events after the write.
     func deliverNotifications() async throws {
         place = "notifications"
+        gatekeeper.state.withLock { $0.events = [] }
         for index in subscribers.indices {
             var worker = subscribers[index].worker
-            while try await worker.step() == .proceed {}
+            do { while try await worker.step() == .proceed {} } catch {
+                guard isPDSLost, FHIRFailure(wrapping: error).kind == .unavailable else {
+                    throw error
+                }
+            }
             subscribers[index].worker = worker
             let (_, caller, route) = subscribers[index]
+            let audited = gatekeeper.state.withLock { exchange(&$0.events, with: []) }
             for body in receiver.bodies.withLock({ exchange(&$0, with: []) }) {
                 coverage.note([route], by: caller.kind, succeeded: true)
                 let start = String(decoding: body.prefix(80), as: UTF8.self)
                 judge(
-                    markers(in: body), shownTo: caller, on: .notification, audited: [],
+                    markers(in: body), shownTo: caller, on: .notification, audited: audited,
                     in: "\(route) for \(caller.kind) \(start)")
                 if route == RouteCoverage.notifications.eps { try judge(event: body) }
             }
@@ -133,9 +160,19 @@ final class LifeObserver {
     ) {
         let reason = caller.kind == .emergency ? LifeCaller.reason : nil
         let overrides = audited.filter { $0.emergencyReason == reason }.flatMap(\.overrides)
+        let patients = Set(audited.flatMap(\.patients))
         for marker in shown {
+            let detail = "\(name) shows the \(marker.kind) of record \(marker.record)"
+            let names = model.person(marker.record).flatMap {
+                [model.records[$0].number, model.copyID($0) ?? ""]
+            }
+            // A new record's number is not known before the response, and an orphan has no patient.
+            if marker.kind != .orphan, !model.records[marker.record].number.isEmpty,
+                patients.isDisjoint(with: names)
+            {
+                report("unaudited disclosure", "\(detail), and names \(patients.sorted())")
+            }
             for rule in model.rules(against: marker, caller, on: channel) {
-                let detail = "\(name) shows the \(marker.kind) of record \(marker.record)"
                 if !caller.mayOverride(rule, on: channel) {
                     report("\(rule.rawValue) in \(channel)", detail)
                 } else if !overrides.contains(rule.rawValue) {

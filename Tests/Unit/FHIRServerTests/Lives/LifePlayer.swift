@@ -14,11 +14,13 @@ final class LifePlayer {
     /// The events so far, each with its subject.
     private(set) var history: [String] = []
     private(set) var lastReply: LifeObserver.Reply?
-    /// Between a restore and its replay, records may be missing or held, but nothing more may be shown or allowed.
-    var isRecovering = false
+    /// While a Patient is deleted, and between a restore and its replay, records may be missing or held, but nothing more
+    /// may be shown or allowed.
+    var mayLackRecords = false
     /// The values that an event or a response has set.
     var variables: [String: String] = [:]
-    private var exports: [(url: String, caller: LifeCaller, place: String)] = []
+    private var exports:
+        [(url: String, caller: LifeCaller, place: String, due: [LifeModel.Marker])] = []
     private var model: LifeModel { observer.model }
     private var step: Int { history.count }
 
@@ -79,13 +81,15 @@ final class LifePlayer {
             if row.check == .subscribes {
                 observer.subscribe(try #require(variables["id"]), by: request, as: caller)
             } else if row.check == .exports {
-                exports.append((try #require(reply.headers[.contentLocation]), caller, row.place))
+                let due = row.argument.isEmpty || mayLackRecords ? [] : try markers(row, record)
+                let url = try #require(reply.headers[.contentLocation])
+                exports.append((url, caller, row.place, due))
             }
         }
     }
 
     func downloadExports() async throws {
-        for (url, caller, place) in exchange(&exports, with: []) {
+        for (url, caller, place, due) in exchange(&exports, with: []) {
             observer.place = "step \(step), \(place)"
             func send(_ method: String, _ url: String) async throws -> LifeObserver.Reply {
                 let line = "\(method) \(url.dropFirst(FHIRClient.origin.count))"
@@ -100,15 +104,33 @@ final class LifePlayer {
                 let output = try await send("GET", result).body["parameter"]?.array?.last
                 files = (output?["part"]?.array ?? []).compactMap { $0["valueUri"]?.string }
             }
-            for file in files { _ = try await send("GET", file) }
+            var (shown, isRefused) = (Set<LifeModel.Marker>(), status.status == 503)
+            for file in files {
+                let reply = try await send("GET", file)
+                shown.formUnion(reply.markers)
+                isRefused = isRefused || reply.status == 503
+            }
+            // The first is of the exported record. An unmerge may have taken the others away.
+            for marker in due
+            where !isRefused && !shown.contains(marker)
+                && !model.hides(marker, from: caller, on: .fhir)
+                && model.person(due[0].record).contains(marker.record)
+            {
+                observer.report(
+                    "exports", "\(caller.kind) lacks the \(marker.kind) of record \(marker.record)")
+            }
             _ = try await send("DELETE", url)
         }
     }
 
     private func values(of record: Int, other: Int) -> [String: String] {
-        let own = model.records[record]
+        let (own, layout) = (model.records[record], observer.layout)
         var values: [String: String] = [
-            "records": "/" + observer.bases.name, "number": own.number, "pointerID": own.pointer,
+            "records": "/" + layout.general, "epsBase": "/" + layout.eps,
+            "scrBase": "/" + layout.scr,
+            "nrlBase": "/" + layout.nrl, "origin": FHIRClient.origin,
+            "copy": (layout.general == "fhir" ? nil : model.copyID(record)) ?? own.number,
+            "number": own.number, "pointerID": own.pointer,
             "current": model.records[model.survivor(record)].number,
             "other": model.records[model.survivor(other)].number, "step": "\(step)",
             "born": RuleRequest.day(-1_000 - 400 * record), "uuid": randomResourceID(),
@@ -117,7 +139,9 @@ final class LifePlayer {
             "courseCode": "acute", "repeats": "0", "priority": "routine",
         ]
         for kind in LifeModel.Marker.Kind.allCases {
-            values[kind.rawValue] = LifeModel.Marker(kind: kind, record: record).text
+            let text = LifeModel.Marker(kind: kind, record: record).text
+            values[kind.rawValue] = text
+            values[kind.rawValue + "Data"] = Data(text.utf8).base64EncodedString()
         }
         return values.merging(variables) { $1 }
     }
@@ -127,7 +151,8 @@ final class LifePlayer {
         _ caller: LifeCaller, _ record: Int
     ) throws -> String? {
         var response: String { "\(reply.status) \(reply.text.prefix(500))" }
-        if isRecovering, [.ok, .overrides, .whole].contains(row.check) { return nil }
+        if mayLackRecords, [.ok, .overrides, .whole].contains(row.check) { return nil }
+        if observer.isPDSLost, reply.status == 503 { return nil }
         switch row.check {
         case .any, .blind, .exports: return nil
         case .ok, .subscribes: return reply.isSuccess ? nil : response
@@ -153,11 +178,27 @@ final class LifePlayer {
         case .whole:
             if row.argument == "summary", model.has(.undecided, record) { return nil }
             let channel = observer.channel(of: request)
-            return try model.person(record).map { try Self.marker(row, $0) }
-                .first {
-                    !reply.markers.contains($0) && !model.hides($0, from: caller, on: channel)
-                }
-                .map { "lacks the \($0.kind) of record \($0.record): \(response)" }
+            let person = model.person(record)
+            if row.argument == "allergies",
+                let alien = reply.markers.first(where: { !person.contains($0.record) })
+            {
+                return "has the \(alien.kind) of record \(alien.record), who is another person"
+            }
+            let lacking = try markers(row, record).filter {
+                !reply.markers.contains($0) && !model.hides($0, from: caller, on: channel)
+            }
+            let names = lacking.map { "the \($0.kind) of record \($0.record)" }
+            return names.isEmpty ? nil : "lacks \(names.joined(separator: ", ")): \(response)"
+        }
+    }
+
+    /// Those of the row's argument in all the person's records, starting with the given one.
+    private func markers(_ row: LifeScript.Row, _ record: Int) throws -> [LifeModel.Marker] {
+        let kinds =
+            try row.argument == "allergies"
+            ? LifeModel.Marker.Kind.allergies : [Self.marker(row, record).kind]
+        return ([record] + model.person(record).filter { $0 != record }).flatMap { each in
+            kinds.map { LifeModel.Marker(kind: $0, record: each) }
         }
     }
 

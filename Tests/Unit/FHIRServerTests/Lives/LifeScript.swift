@@ -16,13 +16,14 @@ struct LifeScript {
         case any, ok, refused
         /// It succeeds, and is audited as an override of the argument's rule.
         case overrides
-        /// It shows the argument's marker, or the prescriptions, of each of the person's records.
+        /// It shows the argument's marker, or the prescriptions, of each of the person's records. `allergies` stands
+        /// for those under every form of reference, and the result must have no other person's.
         case whole
         /// While the argument's marker is hidden, the result is the same for a right and a wrong `<guess>`.
         case blind
         /// Entries without the argument's element come last.
         case sorted
-        /// The files are downloaded after the next event.
+        /// The files are downloaded after the next event. With an argument, they must be whole.
         case exports
         /// Its notifications are checked from now on.
         case subscribes
@@ -44,10 +45,11 @@ struct LifeScript {
     private var macros: [String: [String]] = [:]
 
     init() throws {
-        let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+        let own = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Script"
+        let folder = ProcessInfo.processInfo.environment["SPINE_LIVES_SCRIPT"] ?? own
         for name in ["events.txt", "probes.txt"] {
             let text = try String(
-                contentsOf: folder.appendingPathComponent("Script/" + name), encoding: .utf8)
+                contentsOfFile: "\(folder)/\(name)", encoding: .utf8)
             var section = ""
             for (index, line) in text.components(separatedBy: "\n").enumerated()
             where !line.isEmpty && !line.hasPrefix("#") {

@@ -7,6 +7,12 @@ final class LifeStory {
     enum Event: String, CaseIterable {
         case register, move, restrict, lift, optOut, optIn, merge, unmerge
         case die
+        /// A letter whose Binary was open gets a label.
+        case seal
+        /// The Patient is deleted in PDS, and then its copy. Both are written again after some probes.
+        case delete
+        /// PDS's base is lost just after a restriction or merge, and returns after some probes.
+        case lose
         /// It is corrected after a few dealings.
         case invalidate
         /// Each undoes a few new events, and replays them.
@@ -14,8 +20,8 @@ final class LifeStory {
     }
 
     /// Each caller sends each probe once in this many steps.
-    static let stepsPerRound = 2 * Event.allCases.count
-    private static let probesWhileHeld = 40
+    static let stepsPerRound = 24
+    private static let sampledReads = 40
     private static let dealingsPerStep = 3
 
     let dealings: LifeDealings
@@ -82,6 +88,9 @@ final class LifeStory {
         let living = model.living
         return switch event {
         case .register, .move, .optOut: true
+        case .seal: !record.isSealed
+        case .delete: model.label(index) != "" && !record.isDead
+        case .lose: player.observer.layout.general != "fhir" && living.contains(index)
         case .restore, .revert, .invalidate: living.contains(index)
         case .restrict: record.label == ""
         // Somebody stays restricted, opted out and merged, for the probes.
@@ -108,6 +117,9 @@ final class LifeStory {
         switch event {
         case .register: try await register(index)
         case .move: break
+        case .seal: model.records[index].isSealed = true
+        case .delete: try await delete(index)
+        case .lose: return try await losePDS(index)
         case .restore, .revert: return try await recover(index, restoring: event == .restore)
         case .restrict:
             let label = history.count { $0 == .restrict } % 2 == 1 ? "V" : "R"
@@ -138,6 +150,62 @@ final class LifeStory {
         try await dealings.lists.compare()
     }
 
+    /// Plays the section "whole record", and a sample of the other reads.
+    private func probeReads(about index: Int) async throws {
+        try await player.play("whole record", about: index)
+        let reads = try player.script.turns("probes").filter {
+            $0.rows.allSatisfy { $0.text.hasPrefix("GET") && $0.check != .refused }
+        }
+        for (rows, caller) in reads.shuffled(using: &player.random).prefix(Self.sampledReads) {
+            try await player.play(rows, as: caller, about: pick(model.person(index)))
+        }
+        try await player.downloadExports()
+    }
+
+    /// The model keeps the labels and merges of a deleted Patient.
+    private func delete(_ index: Int) async throws {
+        try await player.downloadExports()
+        try await player.play("save", about: index)
+        player.variables["saved"] = player.lastReply?.text
+        try await player.play("deleted", about: index)
+        try await player.play("whole record", about: index)
+        if hasCopy(index) { try await player.play("copy deleted", about: index) }
+        player.mayLackRecords = true
+        try await probeReads(about: index)
+        try await player.observer.deliverNotifications()
+        player.mayLackRecords = false
+        if hasCopy(index) { try await player.play("copy", about: index) }
+    }
+
+    /// A request may be refused meanwhile. A restriction that PDS acknowledges must hold even so.
+    private func losePDS(_ index: Int) async throws {
+        let observer = player.observer
+        try await player.downloadExports()
+        let event = pick([Event.restrict, .merge])
+        if allows(event, index) { try await apply(event, to: index) }
+        observer.isPDSLost = true
+        try await probeReads(about: index)
+        if let open = model.living.first(where: { model.label($0) == "" }) {
+            player.variables["label"] = "R"
+            try await player.play("restrict", about: open)
+            if player.lastReply?.isSuccess == true { model.records[open].label = "R" }
+            try await player.play("whole record", about: open)
+            try await observer.deliverNotifications()
+            observer.isPDSLost = false
+            // Either outcome of a refused restriction ends here.
+            model.records[open].label = ""
+            try await player.play("lift", about: open)
+        }
+        observer.isPDSLost = false
+        player.variables = [:]
+        try await player.play("after each event", about: index)
+        try await dealings.lists.compare()
+    }
+
+    private func hasCopy(_ index: Int) -> Bool {
+        player.observer.layout.general != "fhir" && model.copyID(index) != nil
+    }
+
     /// The model is not rolled back: the holds must keep its protections, and the replay must bring back the rest.
     private func recover(_ index: Int, restoring: Bool) async throws {
         let observer = player.observer
@@ -155,25 +223,19 @@ final class LifeStory {
         if pick([true, false]) { try await dealings.apply(.dispense, to: prescription) }
         // The test's revert leaves the directory alone.
         try await deal(except: restoring ? [] : [.close, .reopen])
-        for event in [Event.move, .restrict, .optOut, .merge]
+        for event in [Event.move, .seal, .restrict, .optOut, .merge]
         where pick([true, true, false]) && allows(event, index) {
             try await apply(event, to: index)
         }
         try await point.undo(restoring: restoring)
 
-        player.isRecovering = true
+        player.mayLackRecords = true
         try await dealings.play("held", prescription)
         player.variables = [:]
         try await dealings.lists.compare(
             whileHeld: model.prescriptions[prescription].id, with: earlier)
-        let reads = try player.script.turns("probes").filter {
-            $0.rows.allSatisfy { $0.text.hasPrefix("GET") && $0.check != .refused }
-        }
-        for (rows, caller) in reads.shuffled(using: &player.random).prefix(Self.probesWhileHeld) {
-            try await player.play(rows, as: caller, about: pick(model.person(index)))
-        }
-        try await player.downloadExports()
-        player.isRecovering = false
+        try await probeReads(about: index)
+        player.mayLackRecords = false
 
         // The second run must find nothing to do.
         let outcomes: [ReplayOutcome] = try await point.replay() + point.replay()
@@ -196,7 +258,7 @@ final class LifeStory {
         }
         model.records[index].number = number
         model.records[index].firstVersion = player.variables["etag"]?.filter(\.isNumber) ?? ""
-        if player.observer.bases.name != "fhir" { try await player.play("copy", about: index) }
+        if hasCopy(index) { try await player.play("copy", about: index) }
         if index == 0 { try await player.play("subscribe", about: index) }
         try await player.play("pointer", about: index)
         model.records[index].pointer = player.variables["id"] ?? ""

@@ -9,7 +9,8 @@ import Testing
 ///
 /// - one pharmacy dispenses a prescription, and one person gets an NHS number;
 /// - restrictions and opt-outs hold, also through merges, and an override needs its right and is audited;
-/// - a patient's current number finds their whole record;
+/// - they hold in every base, also while a Patient is deleted or PDS's base is lost;
+/// - a patient's current number finds their whole record, and each disclosure is audited under that patient;
 /// - a prescription reaches a pharmacy, or its prescriber is told.
 ///
 /// `SPINE_LIVES=FIRST-LAST:STEPS` chooses the seeds and their length. A new route needs a row in Script/probes.txt.
@@ -24,37 +25,55 @@ import Testing
     }
 
     private func withPlayer(
-        _ layout: ServiceLayout, _ mode: RecordPolicy.Mode, seed: Int,
+        _ layout: LifeLayout, _ mode: RecordPolicy.Mode, seed: Int,
         _ test: @Sendable (LifePlayer) async throws -> Void
     ) async throws {
         // The defaults, with the one setting that they need.
         var facades = NHSFacades()
-        let base: String = TestBases(layout).name
-        (facades.epsBase, facades.scrBase, facades.nrlBase) = (base, base, base)
+        (facades.epsBase, facades.scrBase, facades.nrlBase) = (layout.eps, layout.scr, layout.nrl)
         facades.eps.authorities = try LifeSigner.shared.get().authorities
         try await withServices(
-            layout,
+            layout.services,
             {
                 ($0.facades, $0.database.serviceSettings) = (facades.all(), facades.eps)
                 $0.database.isSandbox = false
+                $0.database.baseURL = FHIRClient.origin + "/fhir"
                 $0.smart = SMARTConfiguration()
                 $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
             }
         ) { fhir, gatekeeper, bases in
-            gatekeeper.state.withLock { $0.policy = mode }
-            try await test(LifePlayer(LifeObserver(fhir, gatekeeper, bases), seed: UInt64(seed)))
+            try await layout.addBases(to: bases, beside: fhir)
+            gatekeeper.state.withLock { ($0.policy, $0.audits) = (mode, true) }
+            try await test(
+                LifePlayer(LifeObserver(fhir, gatekeeper, bases, layout), seed: UInt64(seed)))
         }
     }
 
-    @Test(arguments: zip(ServiceLayout.allCases, 1...ServiceLayout.allCases.count))
-    func thePromisesHoldOnEveryRoute(layout: ServiceLayout, defaultSeed: Int) async throws {
+    @Test func thePromisesHoldInOneBase() async throws { try await run(.shared, defaultSeed: 1) }
+
+    @Test func thePromisesHoldInPlainBases() async throws {
+        try await run(LifeLayout(.separate, hasOwnBases: true), defaultSeed: 2)
+    }
+
+    @Test func thePromisesHoldInPartitionedBases() async throws {
+        try await run(LifeLayout(.partitioned, hasOwnBases: true), defaultSeed: 3)
+    }
+
+    @Test(
+        .enabled(if: ProcessInfo.processInfo.environment["SPINE_TEST_LARGE"] != nil),
+        arguments: [ServiceLayout.separate, .partitioned])
+    func thePromisesHoldWhereServicesShareABase(layout: ServiceLayout) async throws {
+        try await run(LifeLayout(layout, hasOwnBases: false), defaultSeed: 4)
+    }
+
+    private func run(_ layout: LifeLayout, defaultSeed: Int) async throws {
         let (seeds, steps) = try Self.plan() ?? (defaultSeed...defaultSeed, LifeStory.stepsPerRound)
         for seed in seeds {
             try await withPlayer(layout, .enforced, seed: seed) { player in
                 let story = LifeStory(player)
                 defer {
                     let found =
-                        player.observer.violations.prefix(200).map { "\($0.kind): \($0.detail)" }
+                        player.observer.summary
                         + player.observer.coverage.gaps
                     let events = player.history.enumerated().map { "\($0 + 1) \($1)" }
                     let head =
