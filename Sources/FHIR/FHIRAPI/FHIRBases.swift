@@ -80,6 +80,12 @@ package final class FHIRBases: FHIRBaseDirectory {
     /// Of the bases that this member serves.
     package var caches: [FHIRCaches] { served.withLock { $0?.values.map(\.base.caches) ?? [] } }
 
+    package var formerNames: [String: String?] {
+        ([.fhir] + member.keyspaces().filter(\.isFHIR).map(\.whole)).reduce(into: [:]) {
+            $0.updateValue(store.shards(of: $1)?.movedFrom?.name, forKey: $1.name)
+        }
+    }
+
     /// Starts and stops the background work as replicas come and go, until the task is cancelled.
     package func run() async {
         var changes = ChangeFollower(store.changes, atMostEvery: Self.interval)

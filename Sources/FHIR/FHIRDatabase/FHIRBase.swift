@@ -74,6 +74,8 @@ package protocol FHIRBaseDirectory: Sendable {
     ///   - name: from the request's path, unchecked.
     ///   - confirming: a location other than `here` must be up to date, because an earlier one may have been stale.
     func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation
+    /// The names of all bases, each with that of the base which was moved into it, if one was.
+    var formerNames: [String: String?] { get }
 }
 
 package enum FHIRBaseLocation: Sendable {

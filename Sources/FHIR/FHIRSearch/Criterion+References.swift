@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRPath
 import FHIRSchema
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -56,6 +57,10 @@ extension SearchView {
         var filters: [TermFilter]? = [.exact(Term.make(parameter.id, .embedded), isExact: false)]
         // A patient's identifier finds their whole record, even if the Patient is merged or withheld.
         var identified: [ValueTest] = []
+        if rest == "identifier", comparing == nil, inner["Patient"] != nil {
+            identified = try testsWithoutCopy(parameter, identifier: value)
+            filters? += identified.flatMap { $0.inexact.filters ?? [] }
+        }
         var searched = inner
         if let joins {
             let identifies = Screen.identifyingCodes.contains(rest)
@@ -89,6 +94,11 @@ extension SearchView {
                     try [referenceTest(parameter, to: found)]
                     + (identifies ? mergedTests(parameter, with: found.key.id) : [])
                 filters? += tests.flatMap { $0.inexact.filters ?? [] }
+                if target == "Patient", !identifies {
+                    let merged: Set<String> = try patientRecords.mergedNumbers(of: found.key.id)
+                    filters? += try patientRecords.filters(
+                        naming: merged, literals: merged, parser(parameter))
+                }
                 if identifies { identified += screen == nil ? Array(tests.dropFirst()) : tests }
             }
         }
@@ -134,6 +144,21 @@ extension SearchView {
                     }
                 }
             }, filters: filters, names: names)
+    }
+
+    /// Match the references to the registry's Patients that a token names, and of which the base has no copy.
+    private func testsWithoutCopy(_ parameter: Parameter, identifier: String) throws -> [ValueTest]
+    {
+        let parser = parser(parameter)
+        return try SearchValue.split(identifier, at: ",").flatMap { token -> [ValueTest] in
+            let parts: [String] = parser.parts(token)
+            guard let number = parts.last,
+                parts == [number] || parts == [NHSNumber.system, number],
+                try patientRecords.lacksCopy(ofNumber: number)
+            else { return [] }
+            return try [parser.local(LocalReference(type: "Patient", id: number))]
+                + otherForms(of: number, parser, of: parameter)
+        }
     }
 
     /// `_has:Type:reference:rest=value`.
@@ -211,9 +236,13 @@ extension SearchView {
     {
         let elsewhere = otherBases.path(of: text).flatMap(localReference)
         var tests = elsewhere.map { [parser.local($0)] } ?? []
-        let target =
+        var target =
             ResourceID.isValid(text)
             ? LocalReference(type: "Patient", id: text) : elsewhere ?? localReference(text)
+        if target == nil, let number = patientRecords.number(inURL: text) {
+            let registered = LocalReference(type: "Patient", id: number)
+            (target, tests) = (registered, [parser.local(registered)])
+        }
         if let target, target.type == "Patient", target.version == nil,
             parser.targets.isEmpty || parser.targets.contains("Patient")
         {
@@ -288,8 +317,16 @@ extension SearchView {
     /// - Parameter versioned: follow `/_history/version` to that version instead of the current one.
     func resolve(_ value: ElementValue, among types: [String], versioned: Bool) throws -> [Resource]
     {
+        func patients(numbered number: String) throws -> [Resource] {
+            try patientRecords.copies(ofNumber: number).sorted().compactMap {
+                try resource(LocalReference(type: "Patient", id: $0).key)
+            }
+        }
         if let target = localReference(value) {
             guard types.isEmpty || types.contains(target.type) else { return [] }
+            if target.type == "Patient", try patientRecords.isBareNumber(target.id) {
+                return try patients(numbered: target.id)
+            }
             // A canonical URL under this base need not end with the resource's id.
             if case .url(let url, let version) = value, Self.isCanonical(target.type),
                 case let named = try canonical(target.type, url: url, version: nil), !named.isEmpty
@@ -303,10 +340,7 @@ extension SearchView {
                 .map { [$0] } ?? []
         }
         if let number = patientRecords.logicalNumber(value) {
-            guard types.isEmpty || types.contains("Patient") else { return [] }
-            return try patientRecords.holders(of: number).sorted().compactMap {
-                try resource(LocalReference(type: "Patient", id: $0).key)
-            }
+            return try types.isEmpty || types.contains("Patient") ? patients(numbered: number) : []
         }
         guard case .url(let url, let version) = value else { return [] }
         return try (types.isEmpty ? ResourceType.all : types).filter(Self.isCanonical).flatMap {

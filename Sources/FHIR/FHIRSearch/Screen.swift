@@ -84,7 +84,8 @@ package final class Screen {
     /// Patients can rule that out.
     private func mayHideNames(in view: SearchView) throws -> Bool {
         if let hidesNames { return hidesNames }
-        guard holds == nil, view.registry == nil, view.traits.isAllLocal, view.isCurrent,
+        guard holds == nil, view.traits.isAllLocal, view.isCurrent,
+            try !view.patientRecords.followsRegistry(),
             let security = Parameter.standard("_security", of: "Patient")
         else { return true }
         var labelled = try view.reader.terms(

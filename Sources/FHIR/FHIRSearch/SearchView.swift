@@ -66,6 +66,7 @@ package final class SearchView {
     package internal(set) var hasMetReview = false
     /// nil if the base's own Patients stand for the registry.
     package var registry: RegistryReads?
+    package var registryLink: (any RegistryLink)?
     /// One of its lookups has found an invalidated patient, so the response may need a notice.
     package internal(set) var hasMetInvalidated = false
     package var parsed: ParsedResources?

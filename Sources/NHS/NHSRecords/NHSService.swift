@@ -7,9 +7,12 @@ package enum NHSService {
     package static let summaryPrefix = "DocumentReference/scr-"
     package static let prescriptionPrefix = "Task/eps-"
 
-    package static let pds = RecordOwner("PDS", .registry, prefixes: ["Patient/"]) { id, _ in
-        NHSNumber.isValid(id)
-    }
+    package static let demographicsPath: String = "/personal-demographics/FHIR/R4"
+
+    package static let pds = RecordOwner(
+        "PDS", .registry, prefixes: ["Patient/"],
+        publicBase: ("https://api.service.nhs.uk", demographicsPath)
+    ) { id, _ in NHSNumber.isValid(id) }
     package static let eps = RecordOwner(
         "EPS", .messaging, prefixes: [prescriptionPrefix, "Bundle/"])
     package static let scr = RecordOwner(

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -15,7 +16,7 @@ package enum ServerKeys {
             "$recent/", "$removing/", "$request/", "$revoked/", "$spent/", "$subscription/",
         ].map { Bytes($0.utf8) } + [holdPrefix]
     private static let keys: [Bytes] = [
-        "$definitions", "$directory", "$holds", "$published", "$unique",
+        "$definitions", "$directory", "$holds", "$patients", "$published", "$unique",
     ].map { Bytes($0.utf8) }
 
     package static func contains(_ key: ArraySlice<UInt8>, in group: KeyspaceID) -> Bool {
@@ -34,6 +35,10 @@ package enum ServerKeys {
 
     /// What an excluded version of one of these keys has done that a revert leaves in force; nil if it is harmless.
     static func harm(of version: RecordVersion, in base: KeyspaceID) -> String? {
+        if version.key == BasePatients.key {
+            return
+                "changed whose patients \(base) has; check it with `spinectl keyspace show`, and use `spinectl keyspace set --patients`"
+        }
         if version.key.starts(with: "$nhs-numbers/".utf8) {
             return version.content?.version == 1
                 ? "assigned a block of NHS numbers in \(base); find it with `spinectl pds block list`, and use `spinectl pds block retire`"

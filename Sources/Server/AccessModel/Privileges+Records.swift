@@ -10,6 +10,8 @@ extension Privileges {
     ])
     /// `backup revert` undoes its deletion with a key-value write.
     private static let uniqueMark = KeyRange.key(Bytes("$unique".utf8))
+    /// It is a setting of the base, which `spinectl keyspace` reads and writes.
+    private static let patientsMark = KeyRange.key(BasePatients.key)
 
     /// The right that a read needs while the policy is enforced. The base's administrators need none, and neither does
     /// the role `recovery`, which compares records in a revert.
@@ -18,14 +20,15 @@ extension Privileges {
     {
         guard keyspace.isFHIR, !writable(in: keyspace).isEverything, !duties.contains(.recover)
         else { return nil }
-        return ranges.contains(where: Self.recordKeys.intersects) ? .restricted : nil
+        return ranges != [Self.patientsMark] && ranges.contains(where: Self.recordKeys.intersects)
+            ? .restricted : nil
     }
 
     /// The right that a write needs while the policy is enforced.
     package func recordRight(writing ranges: [KeyRange], in keyspace: KeyspaceID) -> ServiceGrant
         .RecordRight?
     {
-        guard keyspace.isFHIR else { return nil }
+        guard keyspace.isFHIR, !isRoot || ranges != [Self.patientsMark] else { return nil }
         let checked = duties.contains(.recover) ? ranges.filter { $0 != Self.uniqueMark } : ranges
         return checked.contains(where: Self.recordKeys.intersects) ? .override : nil
     }

@@ -9,7 +9,7 @@ package struct Privileges: Sendable {
     package private(set) var duties: Set<Duty> = []
     package private(set) var services = ServiceGrant()
     package private(set) var isUnderRecordPolicy = false
-    private var isRoot = false
+    private(set) var isRoot = false
     private var readable: [KeyspaceID: KeySet] = [:]
     private var writable: [KeyspaceID: KeySet] = [:]
 

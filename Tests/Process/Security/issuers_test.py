@@ -193,6 +193,27 @@ def test_a_patient_learns_who_saw_their_record(site):
         assert not re.search("A83008|RR8|Grey|fainted|Flag", json.dumps(events("fhir", issued("nhs-login", nhs_number=new))))
 
 
+def test_a_base_of_no_service_follows_pds(site):
+    old, new = "9990000085", "9990000093"
+    clerk = issued("entra", roles=["system.all.all"])
+    pds, own = (at(site.nodes[0], base, clerk) for base in ("fhir", "fhir-one"))
+    site.root.ok("audit", "set", "reads", "--keyspace", "fhir-one")
+    store(pds, new, new)
+    store(pds, old, old, link=[{"type": "replaced-by", "other": {"reference": f"Patient/{new}"}}])
+    subject = {"reference": f"https://api.service.nhs.uk/personal-demographics/FHIR/R4/Patient/{old}"}
+    expect(201, served(lambda: own.put("Flag/early", {"resourceType": "Flag", "id": "early", "status": "active", "code": {"text": "Falls"}, "subject": subject})))
+    apps = [at(node, "fhir-one", issued("nhs-login", sub="follower", nhs_number=new)) for node in site.nodes]
+    with check("the patient needs no copy of her Patient, and each read is audited under her number"):
+        assert [search(app, "Flag") for app in apps] == [["early"]] * 3
+        found = ["audit", "search", "--patient", new, "--record", "Flag/early", "--kind", "read"]
+        eventually("the entries", lambda: len(site.root.json(*found)) == 3)
+    with check("root needs no override to say that the patients are others"):
+        for patients, status in (("other", 403), ("nhs", 200)):
+            site.root.ok("keyspace", "set", "fhir-one", "--patients", patients)
+            assert site.root.json("keyspace", "show", "fhir-one")["patients"] == patients
+            assert [app.get("Flag/early").status for app in apps] == [status] * 3
+
+
 def test_pds_takes_the_nhs_number(site):
     store(at(site.nodes[0], "fhir", token()), "9990000042", "9990000042")
     statuses = [PDS(site.nodes[0], issued("nhs-login", nhs_number=number)).read("9990000042").status for number in ("9990000042", "9990000018")]

@@ -27,7 +27,7 @@ extension FHIRClient {
         headers[.authorization] = authorization
         headers[HTTPField.Name("Prefer")!] = prefer
         let response = try await client.executeRequest(
-            uri: "/fhir" + url.dropFirst(Self.base.count), method: .get,
+            uri: String(url.dropFirst(Self.origin.count)), method: .get,
             headers: headers, body: nil)
         try #require(response.status.code == 200)
         #expect(response.headers[.contentType] == "application/fhir+ndjson")

@@ -36,6 +36,8 @@ final class TestBases: FHIRBaseDirectory {
     var replicas: [(TestRecordService, FHIRServerSettings)] { second.withLock { $0 } }
     var stores: [TestRecordService] { replicas.map(\.0) }
 
+    var formerNames: [String: String?] { all.withLock { $0.mapValues { _ in nil } } }
+
     func locate(_ name: String, confirming: Bool) -> FHIRBaseLocation {
         if name == "fhir", isPDSLost.withLock({ $0 }) { return .unavailable(reason: "it is lost") }
         if name != "fhir", isSecondLost.withLock({ $0 }) {

@@ -11,6 +11,9 @@ import Testing
 ///
 /// Fault model: each of its calls returns the denial that the test has set.
 final class TestGatekeeper: FHIRGatekeeper {
+    /// The actor whose token names the patient by NHS number.
+    static let login = "nhs-login"
+
     struct State {
         var audits = false
         var policy = RecordPolicy.Mode.off
@@ -53,6 +56,7 @@ final class TestGatekeeper: FHIRGatekeeper {
             grant: SMARTGrant(scope: parts[2], patient: parts[1].isEmpty ? nil : parts[1]),
             auditsReads: audits, auditsWrites: audits, ticket: Ticket(self))
         admission.policy = state.withLock(\.policy)
+        admission.grant.namesPatientByNumber = parts[0] == Self.login
         return .success(admission)
     }
 

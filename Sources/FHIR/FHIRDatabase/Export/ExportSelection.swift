@@ -46,6 +46,7 @@ package struct ExportSelection: Sendable {
     package func validate(in view: SearchView) throws {
         for id in ownPatients
         where try parameters.patients?.contains(id) == true
+            && !view.patientRecords.isBareNumber(id)
             && view.unscreened({ try view.resource(KeptResource.key("Patient", id)) }) == nil
         {
             throw FHIRFailure(.invalidRequest, .notFound, "patient: Patient/\(id) does not exist")

@@ -32,9 +32,10 @@ extension Database {
     /// Saves most reads of a Patient, and all of a Binary, the lookup.
     private func mayBeInvalidated(_ record: Record) -> Bool {
         guard let key = ResourceKey(record.key), key.type != "Binary" else { return false }
-        guard key.type == "Patient", services.remoteRegistry == nil else { return true }
-        let signs: [String] =
-            NHSNumber.isValid(key.id) ? ["REDACTED", "replaced-by"] : ["nhs-number"]
+        guard key.type == "Patient" else { return true }
+        let isNumber: Bool = NHSNumber.isValid(key.id)
+        if isNumber, services.remoteRegistry != nil { return true }
+        let signs: [String] = isNumber ? ["REDACTED", "replaced-by"] : ["nhs-number"]
         return signs.contains { record.value.firstRange(of: $0.utf8) != nil }
     }
 

@@ -96,7 +96,9 @@ package struct MergeReview: Sendable {
 
     /// The caller's credentials are for this base, so it gets searches in place of those bases' records.
     private mutating func addOtherBases(of db: Database, base: String) {
-        let others: [String] = db.otherServiceBases
+        let others: [String] = db.followingBases.keys.filter(
+            db.settings.serviceBases.values.contains
+        ).sorted()
         guard !others.isEmpty, !person.numbers.isEmpty else { return }
         let numbers = person.numbers.map { "\(NHSNumber.system)|\($0)" }.joined(separator: ",")
         var items = [QueryItem(name: "patient:identifier", value: numbers)]

@@ -161,7 +161,7 @@ package struct PatientMerge: Sendable {
                 "The source is in \(registry), and the target's id is no NHS number, so the patient would leave \(registry). Merge in the other direction"
             )
         }
-        if view.registry != nil,
+        if NHSNumber.isValid(source), try view.patientRecords.followsRegistry(),
             try view.patientRecords.identity(ofNumber: source)?.ids.contains(target) == false
         {
             let registry: String = db.services.remoteRegistry?.owner.name ?? "the registry"

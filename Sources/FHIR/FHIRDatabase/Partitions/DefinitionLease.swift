@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import Primitives
@@ -149,7 +150,8 @@ struct DefinitionsCall: PartitionCall {
     }
 
     static let kind = PartitionCallKind.definitions
-    private static let prefixes: [Bytes] = SharedDefinitions.types.map { Bytes("\($0)/".utf8) }
+    private static let prefixes: [Bytes] =
+        SharedDefinitions.types.map { Bytes("\($0)/".utf8) } + [BasePatients.key]
 
     var since: Revision
 

@@ -111,7 +111,7 @@ struct ViewRunner: Sendable {
             db.screen(view, with: db.policy?.screen)
             view.now = Int64(clamping: now)
             view.codes = { [unowned view, db] in try Definitions(db).codes($0, in: view) }
-            view.parsed = parsed
+            (view.parsed, view.registryLink) = (parsed, db.services)
             view.registry = identities.map(RegistryReads.init)
             var bytes: Int = 0
             failure = nil

@@ -1,6 +1,7 @@
 import AccessModel
 import FHIRCore
 import FHIRSearch
+import FHIRValidation
 import Primitives
 import RecordModel
 
@@ -115,12 +116,13 @@ extension Database {
     /// The entries go last, so that a failure leaves the records in the list.
     private func end(_ records: [String], listedUnder people: [String]) async throws(FHIRFailure) {
         var byBase: [String: [String]] = [:]
+        let all: [String: String?] = followingBases.merging([mount: nil]) { $1 }
         for record in records {
             let parts: [String] = record.split(separator: "/").map(String.init)
             let named: String = parts.count == 3 ? parts[0] : mount
-            let all: [String] = [mount] + otherServiceBases
-            // A move into partitions gives a base another name.
-            for base in all.contains(named) ? [named] : all {
+            // A move into partitions gives a base another name, and so may a restore.
+            let known: [String: String?] = all.filter { $0.key == named || $0.value == named }
+            for base in (known.isEmpty ? all : known).keys {
                 byBase[base, default: []].append(parts.suffix(2).joined(separator: "/"))
             }
         }
@@ -131,7 +133,10 @@ extension Database {
             }
         }
         _ = try await send(.unlist(records, patients: people), to: mount)
-        guard let registry = services.remoteRegistry else { return }
+        guard let registry = services.remoteRegistry,
+            people.contains(where: { NHSNumber.isValid($0) }),
+            try await anonymous.withView({ try $0.patientRecords.followsRegistry() })
+        else { return }
         let names: [String] = [mount] + (settings.formerBase.map { [$0.name] } ?? [])
         _ = try await send(
             .unlist(names.flatMap { base in records.map { "\(base)/\($0)" } }, patients: people),

@@ -111,10 +111,12 @@ extension Database {
         }
     }
 
-    /// The bases of the other services, if this one is the registry's.
-    var otherServiceBases: [String] {
-        services.has(.registry)
-            ? Set(settings.serviceBases.values).subtracting([mount]).sorted() : []
+    /// The other bases, if this one is the registry's. Each has the name of the base that was moved into it, if one was.
+    var followingBases: [String: String?] {
+        guard services.has(.registry) else { return [:] }
+        var all: [String: String?] = bases?.formerNames ?? [:]
+        all.merge(settings.serviceBases.values.map { ($0, nil) }) { known, _ in known }
+        return all.filter { $0.key != mount }
     }
 
     /// Steps 2 and 3.
@@ -123,7 +125,7 @@ extension Database {
     func listWrites(for pending: RecoveryHold) async throws(FHIRFailure) {
         let isRegistered: Bool = pending.linked.contains { NHSNumber.isValid($0) }
         var failure: FHIRFailure?
-        for base in [mount] + (isRegistered ? otherServiceBases : []) {
+        for base in [mount] + (isRegistered ? followingBases.keys.sorted() : []) {
             do { try await listWrites(for: pending, in: base) } catch { failure = failure ?? error }
         }
         if let failure { throw failure }

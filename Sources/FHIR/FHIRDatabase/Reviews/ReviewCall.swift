@@ -30,9 +30,23 @@ enum ReviewCall: PartitionCall {
     func run(on partition: Partition) async throws -> Reply { try await run(in: partition.db) }
 
     func run(in given: Database) async throws(FHIRFailure) -> Reply {
-        let db: Database = given.anonymous.passingHolds
+        do { return try await step(in: given.anonymous.passingHolds) } catch {
+            // The closed side of a move or a mirror must not keep the registry's review open.
+            guard error.cause == .closed, given.settings.isCalled, given.services.isEmpty else {
+                throw error
+            }
+            return Reply()
+        }
+    }
+
+    private func step(in db: Database) async throws(FHIRFailure) -> Reply {
         switch self {
         case .find(let pending, let isOwnBase, let page):
+            if !isOwnBase, db.services.isEmpty,
+                try await !db.withView({ try $0.patientRecords.followsRegistry() })
+            {
+                break
+            }
             return try await Self.find(pending, isOwnBase: isOwnBase, page, in: db)
         case .mark(let marks):
             let places = try await Self.partitions(of: marks.map(\.resource), in: db)

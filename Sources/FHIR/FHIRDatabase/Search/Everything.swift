@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSchema
 import FHIRSearch
@@ -125,6 +126,12 @@ struct Everything: Sendable {
     /// The instance's id, or the ids of a Group's current patients; nil at the level of a type or the system.
     private func namedPatients(in view: SearchView) throws -> Set<String>? {
         guard let id else { return nil }
+        if type == "Patient", try view.patientRecords.isBareNumber(id),
+            try !view.isConfined(type)
+                || db.access.grant.patient.map(view.patientRecords.aliases)?.contains(id) == true
+        {
+            return [id]
+        }
         guard type == "Group" else { return [try db.instance(type, id, in: view).key.id] }
         return try db.members(ofGroup: id, at: view.now, in: view)?.patients
     }

@@ -1,4 +1,7 @@
+import AccessModel
 import FHIRSearch
+import RecordModel
+import RecordStore
 import Synchronization
 
 /// The services as one base sees them. It is worked out once, because most requests consult it.
@@ -6,8 +9,10 @@ package final class BaseServices: Sendable {
     package let rules: any ServiceRules
     /// The services whose records about patients are in this base, in the order of their roles.
     package let owners: [RecordOwner]
-    /// nil if the base's own Patients stand for the registry. A base of no service is a tenant's, and never asks it.
+    /// nil if the base's own Patients are the registry's. A view also heeds `isFollowed`.
     let remoteRegistry: (owner: RecordOwner, base: String)?
+    private let mount: String
+    private let formerName: String?
 
     init(_ settings: borrowing DatabaseSettings) {
         var owners: [RecordOwner] = []
@@ -24,7 +29,7 @@ package final class BaseServices: Sendable {
         }
         owners.sort { $0.role < $1.role }
         (rules, self.owners) = (settings.rules, owners)
-        remoteRegistry = owners.isEmpty ? nil : registry
+        (remoteRegistry, mount, formerName) = (registry, settings.mount, former)
     }
 
     package var isEmpty: Bool { owners.isEmpty }
@@ -33,4 +38,31 @@ package final class BaseServices: Sendable {
     func owner(_ role: RecordOwner.Role) -> RecordOwner? { owners.first { $0.role == role } }
 
     func has(_ role: RecordOwner.Role) -> Bool { owners.contains { $0.role == role } }
+}
+
+extension BaseServices: RegistryLink {
+    /// A service's patients are always the registry's.
+    package func isFollowed(in view: SearchView) throws -> Bool {
+        guard isEmpty else { return true }
+        let stored: Record? =
+            if let reads = view.partitions {
+                try reads.definitions().versions[BasePatients.key]?.content
+            } else {
+                try view.reader.record(BasePatients.key)
+            }
+        return BasePatients(stored: stored?.value) == .nhs
+    }
+
+    package func patientURLs(beside base: String) -> [String] {
+        let published = (remoteRegistry?.owner ?? owner(.registry))?.publicBase
+        var urls: [String] = published.map { [$0.origin + $0.path] } ?? []
+        if !base.isEmpty {
+            let root: String = FHIRBase.root(of: base, mount: mount)
+            // Links to the built-in base outlast the registry's move out of it.
+            let names = Set(remoteRegistry.map { [$0.base, FHIRBase.builtInName] } ?? [])
+            urls += published.map { [root + $0.path] } ?? []
+            urls += names.filter { $0 != mount && $0 != formerName }.map { "\(root)/\($0)" }
+        }
+        return urls.map { $0 + "/Patient" }
+    }
 }

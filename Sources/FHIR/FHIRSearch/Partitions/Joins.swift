@@ -98,6 +98,7 @@ extension SearchView {
                 }
                 plan.keys.append(hit.key)
                 plan.numbers += try patientRecords.claimedNumbers(of: id)
+                plan.numbers += try patientRecords.mergedNumbers(of: id)
                 let test = parser(parameter).local(LocalReference(type: target, id: id))
                 for partition in try holders(named: [id], of: [parameter.type]) {
                     plan.ranges[partition, default: []] += (test.filters ?? []).map(\.range)
@@ -110,14 +111,14 @@ extension SearchView {
     /// They hold in the view's own partition only.
     func filters(of plan: JoinPlan, _ parameter: Parameter) throws -> [TermFilter] {
         let literal = plan.ranges.values.joined().map { TermFilter(range: $0) }
-        guard try reader.postings(in: .prefix(Term.make(parameter.id, .identifier))).next() != nil
-        else { return literal }
-        let parser = parser(parameter)
-        return literal
-            + plan.numbers.flatMap {
-                parser.token(system: NHSNumber.system, code: $0, ofReference: true).inexact.filters
-                    ?? []
-            }
+        let hasOthers: Bool = try [Term.Tag.identifier, .url].contains {
+            try reader.postings(in: .prefix(Term.make(parameter.id, $0))).next() != nil
+        }
+        guard hasOthers || registry != nil else { return literal }
+        return try literal
+            + patientRecords.filters(
+                naming: plan.numbers, literals: registry == nil ? [] : plan.numbers,
+                parser(parameter), isOwnOnly: true)
     }
 
     func planReverseChain(_ link: Parameter, _ inner: Criterion, to type: String, limit: Int) throws
@@ -127,8 +128,8 @@ extension SearchView {
         plan.keys = Array(try targets(of: ownMatches(link.type, inner, limit, &plan), link, type))
         plan.followsMerges = type == "Patient" && link.followsMerges
         plan.followsNumbers =
-            try type != "Patient" || registry != nil
-            || patientRecords.newest { try $0.mayHaveNumberedMerge() } || mayReferByNumber(link)
+            try type != "Patient" || patientRecords.newest { try $0.mayHaveNumberedMerge() }
+            || mayReferByNumber(link)
         return plan
     }
 
@@ -142,7 +143,9 @@ extension SearchView {
                 .any(of: ids.map { parser(link).local(LocalReference(type: "Patient", id: $0)) }))
         }
         if try hasMatch(link.type, [refers(to: [id]), inner]) { return true }
-        guard !plan.followsNumbers else { return nil }
+        guard !plan.followsNumbers,
+            try registry == nil || patientRecords.claimedNumbers(of: id).isEmpty
+        else { return nil }
         guard link.followsMerges, let ids = try patientRecords.identity(ofPatient: id)?.ids,
             ids.count > 1
         else { return false }
@@ -172,6 +175,9 @@ extension SearchView {
                 link.values(in: $0.node).contains {
                     if case .nhsNumber = $0 { true } else { false }
                 }
+            }
+            || mayHave(link.type, .prefix(Term.make(link.id, .url), isExact: false)) { [self] in
+                link.values(in: $0.node).contains { patientRecords.logicalNumber($0) != nil }
             }
     }
 

@@ -36,7 +36,9 @@ extension PatientRecords {
     /// What the registry knows of a number; nil if it does not hold it.
     package func identity(ofNumber number: String) throws -> PatientIdentity? {
         guard NHSNumber.isValid(number) else { return nil }
-        guard let registry = view.registry else { return try identity(ofPatient: number) }
+        guard let registry = view.registry, try followsRegistry() else {
+            return try identity(ofPatient: number)
+        }
         let found: PatientIdentity? = registry.identity(of: number)
         if found?.isInvalidated == true { view.hasMetInvalidated = true }
         return found
@@ -55,7 +57,9 @@ extension PatientRecords {
     /// Whether the registry has invalidated this NHS number, or the only ones of the Patient with this id.
     package func isInvalidated(_ name: String) throws -> Bool {
         let numbers: Set<String> = NHSNumber.isValid(name) ? [name] : try numbers(of: name)
-        let people: [PatientIdentity] = try numbers.compactMap(identity(ofNumber:))
+        let people: [PatientIdentity] = try numbers.compactMap {
+            try identity(ofNumber: $0) ?? (view.registry == nil ? nil : identity(ofPatient: $0))
+        }
         return !people.isEmpty && people.count == numbers.count
             && people.allSatisfy(\.isInvalidated)
     }
@@ -100,22 +104,34 @@ extension PatientRecords {
 
     /// The ids, with those of the Patients that a merge, here or in the registry, has made the same people.
     package func linked(to ids: Set<String>) throws -> Set<String> {
-        guard ids.count > Self.resolvedSinglyMax, view.registry == nil,
-            let merged = try newest({ try $0.findFew("Patient", Self.superseded(by: nil)) }),
+        guard ids.count > Self.resolvedSinglyMax, let merged = try possiblyMerged(among: ids),
             merged.count < ids.count
         else { return try ids.reduce(into: ids) { $0.formUnion(try linked(to: $1)) } }
-        let people = try merged.compactMap { ResourceKey($0.key)?.id }.map { try linked(to: $0) }
+        let people = try merged.map { try linked(to: $0) }
         return people.filter { !$0.isDisjoint(with: ids) }.reduce(into: ids) { $0.formUnion($1) }
+    }
+
+    /// The base's superseded Patients, and the ids that the registry may have merged; nil if they are many.
+    private func possiblyMerged(among ids: Set<String>) throws -> [String]? {
+        func few(_ criterion: (SearchView) throws -> Criterion?) throws -> [String]? {
+            try newest { view in try criterion(view).flatMap { try view.findFew("Patient", $0) } }?
+                .compactMap { ResourceKey($0.key)?.id }
+        }
+        guard let superseded = try few({ _ in Self.superseded(by: nil) }) else { return nil }
+        guard try followsRegistry() else { return superseded }
+        return try few { try $0.criterion("identifier", NHSNumber.system + "|", of: "Patient") }
+            .map { superseded + $0.filter(ids.contains) + ids.filter { NHSNumber.isValid($0) } }
     }
 
     package func linked(to id: String) throws -> Set<String> {
         let own = try identity(ofPatient: id)?.ids ?? [id]
         var all = Set(own)
-        for number in try own.flatMap(numbers(of:)) {
-            guard let person = try identity(ofNumber: number), person.ids.count > 1 else {
-                continue
-            }
-            for holder in try person.numbers.flatMap({ try holders(of: $0) }) {
+        for number in try isBareNumber(id) ? [id] : own.flatMap(numbers(of:)) {
+            let person: PatientIdentity? = try identity(ofNumber: number)
+            // The Patients that hold a number are copies of one Patient of the registry.
+            guard try person?.ids.count ?? 1 > 1 || NHSNumber.isValid(number) && followsRegistry()
+            else { continue }
+            for holder in try (person?.numbers ?? [number]).flatMap({ try holders(of: $0) }) {
                 all.formUnion(try identity(ofPatient: holder)?.ids ?? [holder])
             }
         }
@@ -129,7 +145,9 @@ extension PatientRecords {
         for id in try linked(to: ids).subtracting(ids) {
             // The time of a merge in another base is not known.
             let records = try (identity(ofPatient: id)?.ids ?? []).dropFirst().compactMap(patient)
-            if records.isEmpty
+            let people: [PatientIdentity] = try claimedNumbers(of: id).compactMap(
+                identity(ofNumber:))
+            if records.isEmpty && people.contains(where: { $0.ids.count > 1 })
                 || records.contains(where: { $0.record.timestamp.microseconds >= since })
             {
                 return
@@ -158,13 +176,22 @@ extension PatientRecords {
         }
         var people = try ids.union(claimants).compactMap(
             identity(ofPatient:))
-        let numbers = try given.union(ids.union(people.flatMap(\.ids)).flatMap(claimedNumbers(of:)))
+        var numbers = try given.union(ids.union(people.flatMap(\.ids)).flatMap(claimedNumbers(of:)))
+        // Deleting a copy of a Patient must not uncover the relatives that refer to it.
+        for id in ids where try !NHSNumber.isValid(id) && patient(id) == nil {
+            let last: Resource? = try newest { try $0.lastContent(at: "Patient/\(id)") }
+            numbers.formUnion(last.map { PatientMentions.numbers(of: $0.tree) } ?? [])
+        }
         people += try numbers.compactMap(identity(ofNumber:))
         return people.map(\.restriction).max() ?? .unrestricted
     }
 
     /// The Patients for which a token with this NHS number may stand. A former number leads to the survivor.
     package func patients(ofToken number: String) throws -> Set<String> {
+        // The records under an invalidated number may be another person's.
+        if try followsRegistry(), try identity(ofNumber: number)?.isInvalidated == true {
+            return []
+        }
         let present = try holders(ofNumber: number)
         guard present.isEmpty else { return Set(present) }
         var found = Set(try (identity(ofNumber: number)?.numbers ?? []).flatMap(holders(ofNumber:)))
@@ -175,10 +202,9 @@ extension PatientRecords {
             else { continue }
             found = [person.current]
         }
-        // A service's base needs no Patient, since its records name the number.
-        if found.isEmpty, view.registry != nil, let person = try identity(ofNumber: number),
-            !person.isInvalidated,
-            try patient(person.current) == nil, try holders(of: person.current) == [person.current]
+        // The base needs no Patient, since its records can name the number.
+        if found.count != 1, let person = try identity(ofNumber: number),
+            try lacksCopy(ofNumber: person.current)
         {
             found = [person.current]
         }

@@ -61,15 +61,18 @@ extension PatientRecords {
     /// The patients that a Reference names.
     package func patients(named reference: JSONValue) throws -> Set<String> {
         if let target = localTargets(in: reference).first {
-            return target.type == "Patient" ? [target.id] : []
+            guard target.type == "Patient" else { return [] }
+            let found: Set<String> = try isBareNumber(target.id) ? holders(of: target.id) : []
+            return found.isEmpty ? [target.id] : found
         }
-        return try PatientMentions.number(ofReference: reference).map(holders(of:)) ?? []
+        return try number(ofReference: reference).map(holders(of:)) ?? []
     }
 
     /// The patients under whom a resource is filed directly.
     package func owners(of resource: Resource) throws -> Set<String> {
         let mentions = PatientMentions(in: resource.tree)
-        return try mentions.ids.union(mentions.numbers.flatMap { try holders(of: $0) }).filter {
+        let numbers: Set<String> = try mentions.numbers.union(mentions.ids.filter(isBareNumber))
+        return try mentions.ids.union(numbers.flatMap { try holders(of: $0) }).filter {
             try isFiledDirectly(resource.node, under: [$0])
         }
     }

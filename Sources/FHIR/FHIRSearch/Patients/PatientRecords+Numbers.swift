@@ -65,14 +65,14 @@ extension PatientRecords {
     }
 
     /// Matches the references that name one of the patients by NHS number.
-    func numberTest(_ parser: ValueParser, _ ids: some Sequence<String>) throws -> ValueTest {
+    func numberTest(_ parser: ValueParser, _ ids: some Collection<String>) throws -> ValueTest {
         let numbers = Set(try ids.flatMap(numbers(of:)))
+        let bare: Set<String> = try numbers.filter { try !ids.contains($0) && isBareNumber($0) }
         return ValueTest(
-            matches: { [unowned self] in logicalNumber($0).map(numbers.contains) ?? false },
-            filters: numbers.flatMap {
-                parser.token(system: NHSNumber.system, code: $0, ofReference: true).inexact.filters
-                    ?? []
-            })
+            matches: { [unowned self] in
+                logicalNumber($0).map(numbers.contains) == true
+                    || !bare.isEmpty && localPatient($0).map(bare.contains) == true
+            }, filters: try filters(naming: numbers, literals: bare, parser))
     }
 
     static func query(for terms: [IndexTerm], limit: Int) -> RecordQuery {

@@ -27,6 +27,9 @@ package final class PatientRecords {
     var filedByPatient: [String: [Hit]] = [:]
     var namedByPatient: [String: Set<Bytes>] = [:]
     var dependentsByPatient: [String: Set<Bytes>] = [:]
+    var hasURLsByParameter: [Bytes: Bool] = [:]
+    var isFollowing: Bool?
+    lazy var registryURLs: [String] = view.registryLink?.patientURLs(beside: base) ?? []
     private var newestView: SearchView?
 
     init(_ view: SearchView, base: String) {
@@ -83,7 +86,7 @@ package final class PatientRecords {
         case "Binary":
             guard let context = node.json["securityContext"] else { return false }
             guard let target = localTargets(in: context).first else {
-                return try PatientMentions.number(ofReference: context).map {
+                return try number(ofReference: context).map {
                     try isHeld($0, by: ids)
                 } ?? false
             }
@@ -109,7 +112,7 @@ package final class PatientRecords {
     }
 
     private func isFiledDirectly(_ target: LocalReference, under ids: Set<String>?) throws -> Bool {
-        if target.type == "Patient" { return ids?.contains(target.id) ?? true }
+        if target.type == "Patient" { return try refers(.reference(target), to: ids) }
         guard RecordTypes.filed.contains(target.type), let found = try current(target.key) else {
             return false
         }
@@ -123,8 +126,11 @@ package final class PatientRecords {
             subjects(of: node).isEmpty
         else { return false }
         let mentions = PatientMentions(in: tree)
-        guard try mentions.numbers.allSatisfy({ try isHeld($0, by: ids) }) else { return false }
-        let others = mentions.ids.subtracting(ids)
+        let bare: Set<String> = try mentions.ids.subtracting(ids).filter(isBareNumber)
+        guard try mentions.numbers.union(bare).allSatisfy({ try isHeld($0, by: ids) }) else {
+            return false
+        }
+        let others = mentions.ids.subtracting(ids).subtracting(bare)
         guard node.type.name == "Bundle" else {
             return others.isEmpty && mentions.innerPatients == 0
         }
@@ -175,20 +181,24 @@ package final class PatientRecords {
 
     /// Whether the value is a reference to one of the patients.
     func refers(_ value: ElementValue, to ids: Set<String>?) throws -> Bool {
+        guard let id = localPatient(value) else {
+            return try logicalNumber(value).map { try isHeld($0, by: ids) } ?? false
+        }
+        return try ids?.contains(id) != false || isBareNumber(id) && isHeld(id, by: ids)
+    }
+
+    /// The id in a reference to a Patient of this base.
+    func localPatient(_ value: ElementValue) -> String? {
         switch value {
-        case .reference(let target):
-            return target.type == "Patient" && ids?.contains(target.id) != false
-        case .url(let url, _):
-            guard !base.isEmpty, let id = bases.map({ $0 + "/Patient" }).path(of: url) else {
-                return false
-            }
-            return ids?.contains(id) != false
-        default: return try logicalNumber(value).map { try isHeld($0, by: ids) } ?? false
+        case .reference(let target): target.type == "Patient" ? target.id : nil
+        case .url(let url, _) where !base.isEmpty: bases.map { $0 + "/Patient" }.path(of: url)
+        default: nil
         }
     }
 
     /// The NHS number of a reference that has no local target.
     func logicalNumber(_ value: ElementValue) -> String? {
+        if case .url(let url, _) = value { return number(inURL: url) }
         guard case .nhsNumber(let number, let url) = value,
             base.isEmpty || url.flatMap(bases.path) == nil
         else { return nil }

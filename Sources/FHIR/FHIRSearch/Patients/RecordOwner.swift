@@ -24,14 +24,18 @@ package final class RecordOwner: Sendable, Hashable {
     package let role: Role
     /// The keys of its records start with one of these.
     package let prefixes: [String]
+    /// The national service's FHIR base. This server has the service under the same path.
+    package let publicBase: (origin: String, path: String)?
     private let accepts: @Sendable (_ id: String, JSONObject) -> Bool
 
     /// - Parameter accepts: whether a resource under one of the prefixes is the service's.
     package init(
         _ name: String, _ role: Role, prefixes: [String],
+        publicBase: (origin: String, path: String)? = nil,
         accepts: @escaping @Sendable (_ id: String, JSONObject) -> Bool = { _, _ in true }
     ) {
         (self.name, self.role, self.prefixes, self.accepts) = (name, role, prefixes, accepts)
+        self.publicBase = publicBase
     }
 
     /// Whether the resource has the form of one of its records. That is not enough for a message.

@@ -10,7 +10,7 @@ struct DemographicsAPI: FHIRFacade {
     typealias Mode = ServiceGrant.DemographicsMode
 
     static let codeSystem = "https://fhir.nhs.uk/R4/CodeSystem/Spine-ErrorOrWarningCode"
-    static let path = "/personal-demographics/FHIR/R4"
+    static let path: String = NHSService.demographicsPath
     /// The modes of a caller whose grant is unrestricted.
     private static let unrestrictedModes: Set<Mode> = [.worker]
 

@@ -1,3 +1,4 @@
+import AccessModel
 import Diagnosis
 import MultiRaft
 import ArgumentParser
@@ -16,7 +17,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
         commandName: "keyspace", abstract: "Create, list, change, partition and delete keyspaces.",
         examples: ["spinectl keyspace list"],
         subcommands: [
-            Create.self, List.self, Show.self, SetReplicas.self, Delete.self,
+            Create.self, List.self, Show.self, Change.self, Delete.self,
             KeyspacePartitionCommand.self,
         ])
 
@@ -29,6 +30,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 "spinectl keyspace create people --sharded --partition-segments 2",
                 "spinectl keyspace create events --sharded --split-at g --split-at p",
                 "spinectl keyspace create fhir-gp --partitions 16",
+                "spinectl keyspace create fhir-vet --patients other",
             ])
 
         @OptionGroup var connection: ConnectionOptions
@@ -40,6 +42,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 "Spread a FHIR base over this many Raft groups, by patient. The number cannot change."
         )
         var partitions: Int?
+        @Option(help: BasePatients.help) var patients: BasePatients = .nhs
         @OptionGroup var sharding: ShardingOptions
         @Argument var name: String
 
@@ -47,6 +50,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
             guard partitions == nil || !sharding.sharded else {
                 throw ValidationError("--partitions and --sharded cannot be combined")
             }
+            if patients != .nhs { try BasePatients.check(name) }
             _ = try partitionMap()
         }
 
@@ -58,7 +62,10 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
         func run() async throws {
             try await connection.runOnCluster { client in
-                for state in try await create(client) { try Row(state).print(output) }
+                for state in try await create(client) {
+                    if patients != .nhs { try await patients.store(in: state, connection) }
+                    try Row(state, patients: patients).print(output)
+                }
             }
         }
 
@@ -76,23 +83,41 @@ struct KeyspaceCommand: AsyncParsableCommand {
         }
     }
 
-    struct SetReplicas: AsyncParsableCommand {
+    struct Change: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "set",
             abstract:
-                "Change a keyspace's replica count. Replicas are added or removed in the background.",
-            examples: ["spinectl keyspace set prescriptions --replicas 5"])
+                "Change a keyspace's replica count, or whose patients a FHIR base has. Replicas are added or removed in the background.",
+            examples: [
+                "spinectl keyspace set prescriptions --replicas 5",
+                "spinectl keyspace set fhir-vet --patients other",
+            ])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
         @Option(help: "1, 3 or 5. A keyspace with one replica is lost with its member.")
-        var replicas: UInt32
+        var replicas: UInt32?
+        @Option(help: BasePatients.help) var patients: BasePatients?
         @Argument var name: String
+
+        func validate() throws {
+            guard replicas != nil || patients != nil else {
+                throw ValidationError("give --replicas or --patients")
+            }
+            if patients != nil { try BasePatients.check(name) }
+        }
 
         func run() async throws {
             try await connection.runOnCluster { client in
-                for state in try await client.setReplicas(of: name, to: replicas) {
-                    try Row(state).print(output)
+                let states: [Spine_V1_KeyspaceState] =
+                    if let replicas {
+                        try await client.setReplicas(of: name, to: replicas)
+                    } else {
+                        try await client.keyspaces(named: name) ?? []
+                    }
+                for state in states {
+                    try await patients?.store(in: state, connection)
+                    try Row(state, patients: patients).print(output)
                 }
             }
         }
@@ -146,7 +171,13 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
         func run() async throws {
             try await connection.runOnCluster { client in
-                for row in try await Row.read(named: name, client) { try row.print(output) }
+                for var row in try await Row.read(named: name, client) {
+                    if row.isBase, ["ready", "degraded", "moving"].contains(row.status) {
+                        row.patients = try await BasePatients.read(
+                            from: name, isPartitioned: row.shards != nil, connection)?.rawValue
+                    }
+                    try row.print(output)
+                }
             }
         }
     }
@@ -261,8 +292,16 @@ struct KeyspaceCommand: AsyncParsableCommand {
         var replicas: [Replica]
         /// nil unless it is sharded.
         var shards: [Row]?
+        /// nil unless it is a FHIR base, and the command knows the value.
+        var patients: String?
 
-        var partName: String { KeyspaceID(name: name)?.isFHIR == true ? "partition" : "shard" }
+        var isBase: Bool { KeyspaceID(name: name)?.isFHIR == true }
+        var partName: String { isBase ? "partition" : "shard" }
+
+        init(_ state: Spine_V1_KeyspaceState, patients: BasePatients?) {
+            self.init(state)
+            if isBase { self.patients = patients?.rawValue }
+        }
 
         /// - Parameter stalled: the groups whose voters in force have no majority.
         init(_ state: Spine_V1_KeyspaceState, stalled: Set<String> = []) {
@@ -353,7 +392,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 columns: (shards == nil ? [] : [partName.uppercased()]) + [
                     "MEMBER", "NAME", "ZONE", "STATE", "REACHABLE", "HEALTH",
                 ],
-                rows: rows + [["keyspace \(name) is \(status)"]],
+                rows: rows + (patients.map { [["patients: \($0)"]] } ?? [])
+                    + [["keyspace \(name) is \(status)"]],
                 json: self, inSnakeCase: true)
         }
     }

@@ -58,7 +58,7 @@ final class RestoreScope: RestoreSource {
             missing.contains(registry)
         {
             workspace.warn(
-                "the NHS's services cannot look up patients until \(registry), the base of PDS, is restored too"
+                "the other FHIR bases cannot look up patients until \(registry), the base of PDS, is restored too"
             )
         }
     }
@@ -81,10 +81,8 @@ extension ClusterSettings {
         self = settings
     }
 
-    /// The base of PDS, if one of the keyspaces is a service's base, which asks it about each patient.
+    /// The base of PDS, if one of the keyspaces is a FHIR base, which may ask it about each patient.
     func registry(neededBy keyspaces: [KeyspaceID]) -> KeyspaceID? {
-        let bases = Name.bases.map { self[$0] }
-        return keyspaces.contains { bases.contains($0.name) }
-            ? KeyspaceID(name: self[.pdsBase]) : nil
+        keyspaces.contains(where: \.isFHIR) ? KeyspaceID(name: self[.pdsBase]) : nil
     }
 }

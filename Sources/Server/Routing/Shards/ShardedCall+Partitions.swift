@@ -17,7 +17,11 @@ extension ShardedCall {
         guard let named = call.metadata.value(for: "spine-partition") else {
             return try await respondFromAll(to: path, message)
         }
-        guard Self.methodsOfOnePartition.contains(path) else { throw unsupported }
+        // The one record that a tool writes says whose patients the base has.
+        let isSetting: Bool =
+            try path == MethodPath.KV.put && named == "1"
+            && Etcdserverpb_PutRequest(message).key.elementsEqual("$patients".utf8)
+        guard isSetting || Self.methodsOfOnePartition.contains(path) else { throw unsupported }
         return try await retrying { map in
             guard let shard = map.shards.first(where: { $0.number == UInt32(named) }) else {
                 throw EtcdError.precondition(

@@ -98,7 +98,7 @@ extension FHIRReply {
 }
 
 extension JSONValue {
-    fileprivate var marks: [String] {
+    var marks: [String] {
         (self["meta"]?.items("tag") ?? []).filter { $0["system"] == "urn:spine:recovery" }
             .compactMap { $0["code"]?.string }.sorted()
     }
@@ -111,11 +111,13 @@ private final class Receiver: HookClient {
         bodies.withLock { $0.append((try? JSONParser.parse(request.body)) ?? .null) }
         return HookResponse(status: 200)
     }
+}
 
-    /// Runs the workers of Subscription `s`.
-    static func notifications(of fhir: FHIRClient) async throws -> [JSONValue] {
+extension [(TestRecordService, FHIRServerSettings)] {
+    /// Runs the workers of Subscription `s` on a base's replicas.
+    func notifications() async throws -> [JSONValue] {
         let receiver = Receiver()
-        for (records, settings) in fhir.replicas {
+        for (records, settings) in self {
             try await Database(records: records, settings: settings.database).replica
                 .adoptSubscriptions()
             var worker = SubscriptionWorker(
@@ -466,7 +468,7 @@ private final class Receiver: HookClient {
                 "Subscription/s 'status':'requested','reason':'test','criteria':'eventType=nhs-number-change-2','channel':{'type':'rest-hook','endpoint':'https://hooks.example/in','payload':'application/json'}"
             )
             try await story.unmerge()
-            let event: JSONValue = try #require(try await Receiver.notifications(of: admin).first)
+            let event: JSONValue = try #require(try await admin.replicas.notifications().first)
             #expect(event["marks"] == "merge-review")
             #expect(event["warning"]?.string == RecoveryHold.Reason.mergeReview.notice)
         }
@@ -499,7 +501,7 @@ private final class Receiver: HookClient {
                 try await db.placeHolds(RecoveryHold.marks(before: nil, after: lost))
 
                 let exported = try await fhir.lines(fhir.kickOff("$export?_type=Flag&_elements=id"))
-                for resources in [exported, try await Receiver.notifications(of: fhir)] {
+                for resources in [exported, try await fhir.replicas.notifications()] {
                     #expect(
                         resources.map {
                             ([$0["id"]?.string ?? ""] + $0.marks).joined(separator: " ")

@@ -16,6 +16,8 @@ final class TestPartitions: FHIRBaseDirectory, GroupTransport {
     /// Makes `withFHIR` serve a partitioned base.
     @TaskLocal static var count: Int?
 
+    let formerNames: [String: String?] = [:]
+
     private final class Clock: Sendable {
         let second = Atomic<UInt64>(0)
     }

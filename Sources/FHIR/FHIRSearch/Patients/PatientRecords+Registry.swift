@@ -1,0 +1,98 @@
+import FHIRCore
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// How a base stands to the registry of patients.
+package protocol RegistryLink: AnyObject, Sendable {
+    /// False if the base says that its patients are not the registry's.
+    func isFollowed(in view: SearchView) throws -> Bool
+    /// The URLs under which the registry serves its Patients, without the base's own.
+    ///
+    /// - Parameter base: empty if its URL is not known.
+    func patientURLs(beside base: String) -> [String]
+}
+
+/// The references that name the registry's Patient, of which the base need not have a copy: its URL, and `Patient/NUMBER`.
+extension PatientRecords {
+    /// Whether the registry is in another base, and says who this one's patients are. It may cost a read, so call it
+    /// only for an NHS number.
+    package func followsRegistry() throws -> Bool {
+        guard view.registry != nil else { return false }
+        if let isFollowing { return isFollowing }
+        let found: Bool = try view.registryLink?.isFollowed(in: view) ?? true
+        isFollowing = found
+        return found
+    }
+
+    /// Whether `Patient/ID` names the registry's Patient, because the id is an NHS number and no Patient here has that id.
+    package func isBareNumber(_ id: String) throws -> Bool {
+        try NHSNumber.isValid(id) && followsRegistry() && patient(id) == nil
+    }
+
+    /// Whether no Patient here has the NHS number, so that the number stands for the registry's Patient.
+    func lacksCopy(ofNumber number: String) throws -> Bool {
+        try isBareNumber(number) && holders(of: number) == [number]
+    }
+
+    /// The NHS number in a URL of the registry's Patient.
+    func number(inURL url: String) -> String? {
+        registryURLs.path(of: url).flatMap { NHSNumber.isValid($0) ? $0 : nil }
+    }
+
+    /// The NHS number of a Reference that has no local target.
+    func number(ofReference element: JSONValue) -> String? {
+        if let number = PatientMentions.number(ofReference: element) { return number }
+        guard let text = element["reference"]?.string,
+            case .absolute(let root, "Patient", let id, _) = ReferenceTarget(text)
+        else { return nil }
+        return number(inURL: "\(root)Patient/\(id)")
+    }
+
+    /// The Patients here that stand for an NHS number. Without one of that number, the person's other numbers count.
+    func copies(ofNumber number: String) throws -> Set<String> {
+        try lacksCopy(ofNumber: number) ? linked(to: number) : holders(of: number)
+    }
+
+    /// The NHS numbers that the registry has merged with a Patient's, and for which `copies` may therefore give it.
+    func mergedNumbers(of id: String) throws -> Set<String> {
+        guard view.registry != nil else { return [] }
+        let own: Set<String> = try claimedNumbers(of: id)
+        return Set(try own.flatMap { try identity(ofNumber: $0)?.numbers ?? [] }).subtracting(own)
+    }
+
+    /// The terms with which a reference may name one of the NHS numbers.
+    ///
+    /// - Parameters:
+    ///   - literals: those of them that may also be a local Patient's id.
+    ///   - isOwnOnly: they need to hold only in the view's own partition.
+    func filters(
+        naming numbers: some Collection<String>, literals: some Sequence<String>,
+        _ parser: ValueParser, isOwnOnly: Bool = false
+    ) throws -> [TermFilter] {
+        guard !numbers.isEmpty else { return [] }
+        let hasURLs: Bool = try !(isOwnOnly || view.traits.isAllLocal) || hasURLs(parser)
+        var tests: [ValueTest] = numbers.map {
+            parser.token(system: NHSNumber.system, code: $0, ofReference: true)
+        }
+        for number in numbers where hasURLs && NHSNumber.isValid(number) {
+            tests += registryURLs.map { parser.url("\($0)/\(number)", version: nil) }
+        }
+        for number in literals {
+            let target = LocalReference(type: "Patient", id: number)
+            tests.append(hasURLs ? parser.local(target) : parser.relative(target))
+        }
+        return tests.flatMap { $0.inexact.filters ?? [] }
+    }
+
+    /// Most parameters have no absolute reference, and one seek then saves several for each patient.
+    private func hasURLs(_ parser: ValueParser) throws -> Bool {
+        if let known = hasURLsByParameter[parser.id] { return known }
+        let found: Bool =
+            try view.ownReader?.postings(in: .prefix(Term.make(parser.id, .url))).next() != nil
+        hasURLsByParameter[parser.id] = found
+        return found
+    }
+}
