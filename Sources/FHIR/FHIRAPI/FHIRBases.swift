@@ -184,7 +184,7 @@ package final class FHIRBases: FHIRBaseDirectory {
         var settings = given
         settings.bases = self
         let records = StoreRecordService(store: store, keyspace: .fhir) { false }
-        return Database(records: records, settings: settings)
+        return Database(records: records, settings: settings, for: .server(.service))
     }
 
     private func names(of codes: [String], _ settings: DatabaseSettings) async

@@ -35,13 +35,22 @@ package struct Database: Sendable {
 
     /// Whom the database acts for.
     private final class Principal: Sendable {
-        static let server = Principal(.unrestricted, nil)
+        private static let servers: [Principal] = ServerWork.allCases.map {
+            Principal(.server($0), nil)
+        }
 
         let access: FHIRAccess
         let audit: RequestAudit?
 
-        init(_ access: FHIRAccess, _ audit: RequestAudit?) {
+        private init(_ access: FHIRAccess, _ audit: RequestAudit?) {
             (self.access, self.audit) = (access, audit)
+        }
+
+        static func of(_ access: FHIRAccess, _ audit: RequestAudit?) -> Principal {
+            guard let work = access.work, access.actor == nil, audit == nil else {
+                return Principal(access, audit)
+            }
+            return servers[work.rawValue]
         }
     }
 
@@ -51,15 +60,15 @@ package struct Database: Sendable {
     }
 
     private var base: Base
-    private var principal = Principal.server
+    private var principal: Principal
     private var budgets: Budgets?
     var holdMode = HoldMode.enforced
 
     package init(
-        records: any RecordService, settings: DatabaseSettings,
+        records: any RecordService, settings: DatabaseSettings, for access: FHIRAccess,
         newID: @escaping @Sendable () -> String = randomResourceID
     ) {
-        base = Base(records, settings, newID)
+        (base, principal) = (Base(records, settings, newID), .of(access, nil))
     }
 
     package var settings: DatabaseSettings { _read { yield base.settings } }
@@ -88,7 +97,7 @@ package struct Database: Sendable {
 
     package func acting(for access: FHIRAccess, audit: RequestAudit? = nil) -> Database {
         var other = self
-        other.principal = Principal(access, audit)
+        other.principal = .of(access, audit)
         return other
     }
 
@@ -142,7 +151,17 @@ package struct Database: Sendable {
     }
 
     /// For the server's own lookups, which are neither confined nor audited.
-    var anonymous: Database { acting(for: .unrestricted).relaxingHolds(to: .unscreened) }
+    func asServer(_ work: ServerWork) -> Database {
+        acting(for: .server(work)).relaxingHolds(to: .unscreened)
+    }
+
+    var anonymous: Database { asServer(.patientLookup) }
+
+    /// For a view that shows the resources on which the caller has the permissions.
+    func audience(for permissions: SMARTPermissions) -> ViewPolicy.Audience {
+        if let work = access.work { return .server(work) }
+        return .caller(access.confinement(permissions, base: configuredURL), policy?.screen)
+    }
 
     /// Until when a search may go on that begins now.
     var searchEnd: ContinuousClock.Instant { .now + .seconds(limits.searchSecondsMax) }

@@ -35,7 +35,8 @@ package struct FHIRBase: Sendable {
     package func person(_ name: AuditedPerson.Name, withKeys: Bool, _ common: DatabaseSettings)
         async throws(FHIRFailure) -> AuditedPerson
     {
-        let db = Database(records: directRecords, settings: common.of(self)).passingHolds
+        let db = Database(records: directRecords, settings: common.of(self), for: .server(.audit))
+            .passingHolds
         var person: AuditedPerson
         do {
             person = try await db.withView {

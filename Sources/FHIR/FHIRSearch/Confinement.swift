@@ -67,16 +67,6 @@ package final class Confinement {
 }
 
 extension SearchView {
-    /// Runs `body` under another confinement. nil also lifts the screen.
-    package func confined<Value>(to other: Confinement?, _ body: () throws -> Value) rethrows
-        -> Value
-    {
-        let outer = confinement
-        confinement = other
-        defer { confinement = outer }
-        return try other == nil ? unscreened(body) : body()
-    }
-
     /// Whether some or all resources of the type are hidden.
     package func isConfined(_ type: String) -> Bool {
         if case .everything = reach(type) { false } else { true }

@@ -9,6 +9,11 @@ package final class Screen {
     /// Takes a version, and the resource's latest content if that is another. It returns nil to withhold the version.
     package typealias Judge = (Resource, _ latest: Resource?, SearchView) throws -> Resource?
 
+    package typealias Holds = (
+        concerns: (Bytes, SearchView) throws -> Bool,
+        judge: (Resource, SearchView) throws -> Resource?
+    )
+
     /// These parameters name a resource, and tell nothing else of it.
     package static let identifyingCodes: Set = ["_id", "identifier"]
     /// The parameters on the elements that the redaction of a restricted person keeps.
@@ -35,11 +40,7 @@ package final class Screen {
     fileprivate let guarded: [Bytes]
     private let judge: Judge
     /// Set while the base has recovery holds. They are judged first.
-    package var holds:
-        (
-            concerns: (Bytes, SearchView) throws -> Bool,
-            judge: (Resource, SearchView) throws -> Resource?
-        )?
+    var holds: Holds?
     private var last: (stored: Resource, shown: Resource?)?
     private var hidesNames: Bool?
 
@@ -115,12 +116,6 @@ package final class Screen {
 }
 
 extension SearchView {
-    package func unscreened<Value>(_ body: () throws -> Value) rethrows -> Value {
-        let outer = screen.take()
-        defer { screen = outer }
-        return try body()
-    }
-
     /// The resource as the caller may see it; nil if it is withheld.
     ///
     /// - Parameter isLatest: it is known that the view's partition has no later version.

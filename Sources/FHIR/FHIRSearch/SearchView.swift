@@ -30,9 +30,9 @@ package final class SearchView {
         }
     }
     /// nil in a plain base.
-    package var partitions: PartitionReads?
+    package internal(set) var partitions: PartitionReads?
     /// Of the view's own partition; nil in a plain base.
-    package var state: PartitionState?
+    package internal(set) var state: PartitionState?
     /// nil unless every partition runs the search.
     package var joins: Joins?
     /// Lookups disregard the revisions of earlier pages.
@@ -55,11 +55,11 @@ package final class SearchView {
     package var codes: (CodeSet) throws -> [(system: String, code: String)] = { _ in
         throw SearchError(.unsupported, "No terminology is available")
     }
-    /// nil shows all resources.
-    package var confinement: Confinement?
-    package var screen: Screen?
+    /// From the view's `ViewPolicy`, like the next two. nil shows all resources.
+    package internal(set) var confinement: Confinement?
+    package internal(set) var screen: Screen?
     /// nil if no recovery hold can affect the view.
-    package var holdReads: HoldReads?
+    package internal(set) var holdReads: HoldReads?
     /// In place of `holdReads`, while the view expects to meet no marked record.
     var settledMarker: HoldMarker?
     /// It has met one, so its result is void.
@@ -106,11 +106,13 @@ package final class SearchView {
     ///   - earlier: of another view of the same group. It is used if nothing has been applied in between.
     ///   - definition: decodes the stored definition for a pass; the caller may cache it.
     package init(
-        _ reader: RecordReader, at revision: Revision? = nil, limits: SearchLimits = SearchLimits(),
+        _ reader: RecordReader, policy: ViewPolicy, at revision: Revision? = nil,
+        in partition: PartitionState? = nil, among partitions: PartitionReads? = nil,
+        limits: SearchLimits = SearchLimits(),
         zone: LocalZone = .utc, earlier: StateMemo? = nil,
         definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
     ) throws {
-        ownReader = reader
+        (ownReader, self.state, self.partitions) = (reader, partition, partitions)
         let own = revision ?? reader.cut?.revision ?? reader.revision
         self.revision = own
         cut = reader.cut.flatMap { $0.revision == own ? $0 : nil } ?? RevisionCut(revision: own)
@@ -131,14 +133,18 @@ package final class SearchView {
         self.zone = indexZone.name == zone.name ? indexZone : zone
         hasLocalDateTerms =
             indexZone.name == zone.name && (state?.cursor == nil || current?.changesZone != true)
+        try apply(policy)
     }
 
     /// A view of a partitioned base that has no partition of its own.
-    package init(_ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone) {
+    package init(
+        _ partitions: PartitionReads, policy: ViewPolicy, limits: SearchLimits, zone: LocalZone
+    ) throws {
         (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
         (ownReader, revision, memo, definition) = (nil, .none, nil, nil)
         cut = RevisionCut(revision: .none)
         hasLocalDateTerms = true
+        try apply(policy)
     }
 
     /// Whether its own records have not changed since its revision.

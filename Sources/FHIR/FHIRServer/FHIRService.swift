@@ -35,7 +35,9 @@ struct FHIRService: Sendable {
         records: any RecordService, settings: FHIRServerSettings,
         newID: @escaping @Sendable () -> String
     ) {
-        db = Database(records: records, settings: settings.database, newID: newID)
+        let access: FHIRAccess =
+            settings.database.gatekeeper == nil ? .server(.noGatekeeper) : .nobody
+        db = Database(records: records, settings: settings.database, for: access, newID: newID)
         shared = SharedSettings(settings)
 
     }

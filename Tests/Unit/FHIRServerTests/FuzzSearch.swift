@@ -29,7 +29,10 @@ enum SearchFuzzer {
         // With small limits the search streams rows and evaluates chains lazily, as it does on a large store.
         var limits = SearchLimits()
         if bytes.count % 2 == 0 { (limits.probeRows, limits.innerMatchesMax) = (1, 1) }
-        let (indexed, plain) = (try SearchView(reader, limits: limits), try SearchView(reader))
+        let (indexed, plain) = (
+            try SearchView(reader, policy: .server(.indexing), limits: limits),
+            try SearchView(reader, policy: .server(.indexing))
+        )
         guard indexed.isIndexed else { throw Failure(property: "the index is complete") }
         plain.ignoreIndex()
         if bytes.count % 2 == 0 { indexed.preferIndexOrder() }
@@ -114,7 +117,7 @@ enum SearchFuzzer {
             try apply(.operation(.txn(TxnRequest(success: [.put(put)]))))
         }
         while let command = try Reindexing.nextCommand(
-            SearchView(store.makeReader()))
+            SearchView(store.makeReader(), policy: .server(.indexing)))
         {
             try apply(.derived(command))
         }

@@ -1,6 +1,7 @@
 import AccessControl
 import AccessModel
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import NIOCore
 import Primitives
@@ -96,10 +97,12 @@ package struct ReconcileService: StoreService {
             ticket: context.actor == nil ? nil : context.ticket)
         let caller = FHIRCaller(
             peer: context.caller.socketAddress, requestID: context.requestID, admission: admission)
-        let db = Database(records: base.directRecords, settings: settings.current.database.of(base))
+        let db = Database(
+            records: base.directRecords, settings: settings.current.database.of(base),
+            for: .server(.recovery))
         return try await caller.run {
             let audit = base.gatekeeper.map { RequestAudit($0, admission, on: db) }
-            return try await db.acting(for: .unrestricted, audit: audit).writing(
+            return try await db.acting(for: db.access, audit: audit).writing(
                 as: Authorship(
                     author: context.actor, context.isRevert ? .revert : .direct), body)
         }

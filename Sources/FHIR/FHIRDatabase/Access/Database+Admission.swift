@@ -117,7 +117,9 @@ extension Database {
     ) async -> Result<String, FHIRFailure> {
         let ids: Set<String>
         do {
-            ids = try await withView { try $0.patientRecords.patients(ofToken: number) }
+            ids = try await acting(for: .server(.patientLookup)).withView {
+                try $0.patientRecords.patients(ofToken: number)
+            }
         } catch { return .failure(error) }
         if ids.count == 1, let id = ids.first { return .success(id) }
         _ = await gatekeeper.record(

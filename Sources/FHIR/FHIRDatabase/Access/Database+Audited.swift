@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRSearch
 import RecordModel
 
 extension Database {
@@ -13,7 +14,7 @@ extension Database {
             admission: FHIRAdmission(actor: actor, grant: .unrestricted, ticket: known?.ticket))
         return try await caller.run {
             try await body(
-                acting(for: FHIRAccess(grant: .unrestricted, actor: actor), audit: audit))
+                acting(for: .server(.recovery, actor: actor), audit: audit))
         }
     }
 

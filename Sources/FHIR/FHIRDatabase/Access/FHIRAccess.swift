@@ -6,16 +6,27 @@ import RecordModel
 
 /// The caller for which a `Database` works, and the resources that its scopes cover.
 package struct FHIRAccess: Sendable {
-    /// For background work, and for a server without a gatekeeper.
-    package static let unrestricted = FHIRAccess(grant: .unrestricted, actor: nil)
+    /// Has no scopes. A request has it until the gatekeeper has admitted it.
+    package static let nobody = FHIRAccess(grant: .nothing, actor: nil)
 
     package let grant: SMARTGrant
     package let actor: String?
     package var policy = RecordPolicy.Caller()
     /// For one of the cluster's users, so that a denial can name the permission.
     var keyspace: String?
+    /// nil for a caller.
+    private(set) var work: ServerWork?
 
     package init(grant: SMARTGrant, actor: String?) { (self.grant, self.actor) = (grant, actor) }
+
+    /// The server itself, which neither scopes nor the record policy restrict.
+    ///
+    /// - Parameter actor: the author of its writes.
+    package static func server(_ work: ServerWork, actor: String? = nil) -> FHIRAccess {
+        var access = FHIRAccess(grant: .unrestricted, actor: actor)
+        access.work = work
+        return access
+    }
 
     /// Identifies the creator of an export job or a Subscription. It includes the patient, because one client acts for
     /// many. A patient's id has no spaces.

@@ -152,12 +152,9 @@ extension Database {
             caller: access.policy, mode: holdMode, summaryPrefix: services.rules.summaryPrefix)
     }
 
-    /// Gives the view the record policy's screen, behind that of the holds if it has met any.
-    package func screen(_ view: SearchView, with policy: Screen?) {
-        view.screen = policy
-        guard view.holdReads != nil, let holds = holdScreen else { return }
-        view.screen = policy ?? Screen(redacts: false, guarded: []) { resource, _, _ in resource }
-        view.screen?.holds = (
+    var holdJudge: Screen.Holds? {
+        guard let holds = holdScreen else { return nil }
+        return (
             concerns: { try !holds.reasons($0, in: $1.partitions?.own, $1).isEmpty },
             judge: holds.shown
         )

@@ -59,14 +59,16 @@ extension Database {
                 case .here(let base):
                     return try await here(
                         Database(
-                            records: base.directRecords, settings: settings.of(base, isCalled: true)
+                            records: base.directRecords,
+                            settings: settings.of(base, isCalled: true),
+                            for: .server(.patientLookup)
                         ))
                 case .elsewhere(let members):
                     let remote = RemotePartition(
                         base: name, incarnation: 0, number: PartitionLayout.first,
                         members: members.map(RemotePartition.connection))
                     if let reply = try await remote.send(
-                        call, for: .unrestricted, at: PartitionSnapshot())
+                        call, for: .server(.patientLookup), at: PartitionSnapshot())
                     {
                         return reply
                     }

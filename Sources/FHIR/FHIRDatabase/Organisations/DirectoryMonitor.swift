@@ -10,7 +10,9 @@ package struct DirectoryMonitor: Sendable {
     private let partition: Partition
 
     package init(records: any RecordService, settings: DatabaseSettings) {
-        partition = Database(records: records, settings: settings).passingHolds.replica
+        partition =
+            Database(records: records, settings: settings, for: .server(.service)).passingHolds
+            .replica
     }
 
     private var source: any OrganisationSource { partition.db.services.rules.organisations }

@@ -15,7 +15,7 @@ package struct DirectoryBuilder: Sendable {
     private let partition: Partition
 
     package init(records: any RecordService, settings: DatabaseSettings) {
-        partition = Database(records: records, settings: settings).replica
+        partition = Database(records: records, settings: settings, for: .server(.indexing)).replica
     }
 
     /// Until the task is cancelled.

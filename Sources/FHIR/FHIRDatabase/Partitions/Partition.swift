@@ -134,7 +134,8 @@ package struct Partition: Sendable {
         if !guards.isEmpty, !db.router.hasWholeViews {
             guards = try await withReader(linearizable: false) {
                 let view = try caches.makeView(
-                    $0, at: nil, limits: db.limits.search, zone: db.settings.zone)
+                    $0, policy: .server(.indexing), at: nil, limits: db.limits.search,
+                    zone: db.settings.zone)
                 return (given.map(view.widened), 0)
             }
         }
@@ -176,7 +177,8 @@ package struct Partition: Sendable {
             let status: RecordServiceStatus = records.status
             let waits: Bool = try await withReader(linearizable: false) { reader in
                 let view = try caches.makeView(
-                    reader, at: nil, limits: db.limits.search, zone: db.settings.zone)
+                    reader, policy: .server(.indexing), at: nil, limits: db.limits.search,
+                    zone: db.settings.zone)
                 let limit: Int = Reindexing.recordsMax
                 return (
                     try !view.isIndexed && reader.keys(in: .everything, limit: limit).count < limit,

@@ -71,12 +71,22 @@ struct ViewRunner: Sendable {
             (self.db, self.options, self.snapshot, self.body) = (db, options, snapshot, body)
         }
 
+        /// A confinement and a screen serve one view, so each run makes its own.
+        private var policy: ViewPolicy {
+            ViewPolicy(
+                db.audience(for: options.permissions),
+                holds: db.holdMode == .passed
+                    ? .passed : .read(isOptimistic: options.isOptimistic) { self.db.holdJudge })
+        }
+
         /// For a view that reaches every partition by lookups.
         func runByLookups() throws(FHIRFailure) {
             let reads = PartitionReads(db.layout, own: nil, known)
-            let view = SearchView(
-                reads, limits: db.limits.search, zone: db.settings.zone)
-            do { _ = try run(view, now: wallClockMicroseconds()) } catch {
+            do {
+                let view = try SearchView(
+                    reads, policy: policy, limits: db.limits.search, zone: db.settings.zone)
+                _ = try run(view, now: wallClockMicroseconds())
+            } catch {
                 throw FHIRFailure(wrapping: error)
             }
         }
@@ -90,11 +100,9 @@ struct ViewRunner: Sendable {
                     of: number, at: options.revision, reader, waitsForLocks: options.isLinearizable)
             state?.reading?.hasContent = true
             let view = try caches.makeView(
-                state?.reader ?? reader, at: options.revision, limits: db.limits.search,
-                zone: db.settings.zone)
-            if let layout {
-                (view.state, view.partitions) = (state, PartitionReads(layout, own: number, known))
-            }
+                state?.reader ?? reader, policy: policy, at: options.revision, in: state,
+                among: layout.map { PartitionReads($0, own: number, known) },
+                limits: db.limits.search, zone: db.settings.zone)
             let bytes: Int = try run(view, now: reader.newestTimestamp.microseconds)
             guard view.hasMetReview else { return bytes }
             options.isOptimistic = false
@@ -102,13 +110,8 @@ struct ViewRunner: Sendable {
         }
 
         private func run(_ view: SearchView, now: UInt64) throws -> Int {
-            if db.holdMode != .passed {
-                view.holdReads = try HoldReads(of: view, isOptimistic: options.isOptimistic)
-            }
             view.base = options.base
             (view.otherBases, view.formerBase) = db.otherNames
-            view.confinement = db.access.confinement(options.permissions, base: db.settings.baseURL)
-            db.screen(view, with: db.policy?.screen)
             view.now = Int64(clamping: now)
             view.codes = { [unowned view, db] in try Definitions(db).codes($0, in: view) }
             (view.parsed, view.registryLink) = (parsed, db.services)

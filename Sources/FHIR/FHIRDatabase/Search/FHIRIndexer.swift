@@ -37,7 +37,9 @@ package struct FHIRIndexer: Sendable {
     }
 
     package init(records: any RecordService, settings: DatabaseSettings, logger: Logger) {
-        partition = Database(records: records, settings: settings).passingHolds.replica
+        partition =
+            Database(records: records, settings: settings, for: .server(.indexing)).passingHolds
+            .replica
         self.logger = logger
     }
 

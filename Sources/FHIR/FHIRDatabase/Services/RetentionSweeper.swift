@@ -24,7 +24,9 @@ package struct RetentionSweeper: Sendable {
     private let logger: Logger
 
     package init(records: any RecordService, settings: DatabaseSettings, logger: Logger) {
-        partition = Database(records: records, settings: settings).passingHolds.replica
+        partition =
+            Database(records: records, settings: settings, for: .server(.retention)).passingHolds
+            .replica
         self.logger = logger
     }
 

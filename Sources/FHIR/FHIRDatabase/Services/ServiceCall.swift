@@ -23,7 +23,7 @@ extension ServiceCall {
 package struct ServiceCaller: Sendable {
     private let db: Database
 
-    fileprivate init(_ db: Database) { self.db = db.acting(for: .unrestricted) }
+    fileprivate init(_ db: Database) { self.db = db.acting(for: .server(.service)) }
 
     package var rules: any ServiceRules { db.services.rules }
     package var serviceSettings: (any Sendable)? { db.settings.serviceSettings }

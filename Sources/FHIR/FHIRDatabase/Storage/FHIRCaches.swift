@@ -75,13 +75,16 @@ package final class FHIRCaches: Sendable {
     package var isIndexRebuilding: Bool { index.withLock { $0.state?.cursor != nil } }
 
     func makeView(
-        _ reader: RecordReader, at revision: Revision?, limits: SearchLimits, zone: LocalZone
+        _ reader: RecordReader, policy: ViewPolicy, at revision: Revision?,
+        in partition: PartitionState? = nil, among partitions: PartitionReads? = nil,
+        limits: SearchLimits, zone: LocalZone
     ) throws
         -> SearchView
     {
         let known = index.withLock { $0 }
         let view = try SearchView(
-            reader, at: revision, limits: limits, zone: zone, earlier: known.memo
+            reader, policy: policy, at: revision, in: partition, among: partitions, limits: limits,
+            zone: zone, earlier: known.memo
         ) { state in
             if known.state?.pass == state.pass { return known.definition }
             return try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))

@@ -80,23 +80,19 @@ package enum SubscriptionGrants {
             .allSatisfy { right.isHeld(by: $0.grant.services) }
     }
 
-    /// A notification is no administration, and overrides no rule.
-    package static func screen(of record: Record, _ mode: RecordPolicy.Mode, _ db: Database)
-        -> Screen?
+    /// A notification is no administration, and overrides no rule. A version that was written while authentication was
+    /// off has no grants, and the gatekeeper refuses its notifications once that is on.
+    package static func audience(of record: Record, _ mode: RecordPolicy.Mode, _ db: Database)
+        -> ViewPolicy.Audience
     {
-        let callers = Party.allCases.compactMap { $0.access(in: record) }.map {
-            RecordPolicy.Caller($0.grant, mode, administers: false)
+        let parties: [FHIRAccess] = Party.allCases.compactMap { $0.access(in: record) }
+        let callers = parties.map { RecordPolicy.Caller($0.grant, mode, administers: false) }
+        guard let caller = callers.first(where: { $0.kind == .user }) ?? callers.first else {
+            return .caller(nil, nil)
         }
-        return (callers.first { $0.kind == .user } ?? callers.first).flatMap {
-            PolicyCheck(caller: $0, services: db.services).screen
-        }
-    }
-
-    /// nil for a version that was written while authentication was off.
-    package static func confinement(of record: Record, base: String?) -> Confinement? {
-        let parties = Party.allCases.compactMap { $0.access(in: record) }
-        guard !parties.isEmpty else { return nil }
-        return Confinement(base: base) { type in parties.map { $0.rules(.search, type) } }
+        return .caller(
+            Confinement(base: db.configuredURL) { type in parties.map { $0.rules(.search, type) } },
+            PolicyCheck(caller: caller, services: db.services).screen)
     }
 }
 

@@ -13,7 +13,7 @@ package final class HoldReads {
     private var known: [Bytes: [RecoveryHold]] = [:]
 
     /// - Parameter isOptimistic: disregards a settled marker. The view must then run again if it `hasMetReview`.
-    package init?(of view: SearchView, isOptimistic: Bool = false) throws {
+    init?(of view: SearchView, isOptimistic: Bool) throws {
         let marker: HoldMarker? = try (view.state?.newest ?? view.ownReader).flatMap {
             try view.memo?.holdMarker($0)
         }

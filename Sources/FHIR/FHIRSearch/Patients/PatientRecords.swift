@@ -210,9 +210,12 @@ extension SearchView {
     fileprivate func atNewestRevision() throws -> SearchView {
         let newest: SearchView
         if ownReader == nil, let partitions {
-            newest = SearchView(partitions, limits: limits, zone: zone)
+            newest = try SearchView(
+                partitions, policy: .server(.patientLookup), limits: limits, zone: zone)
         } else {
-            newest = try SearchView(presentReader ?? reader, limits: limits, zone: zone) {
+            newest = try SearchView(
+                presentReader ?? reader, policy: .server(.patientLookup), limits: limits, zone: zone
+            ) {
                 [definition] _ in
                 definition
             }

@@ -124,7 +124,7 @@ extension FHIRService {
 
     private func isRestricted(_ id: String) async throws(FHIRFailure) -> Bool {
         guard audit?.admission.policy == .enforced else { return false }
-        return try await db.acting(for: .unrestricted).withView {
+        return try await db.acting(for: .server(.patientLookup)).withView {
             try $0.patientRecords.restriction(ids: [id], numbers: []) != .unrestricted
         }
     }

@@ -71,9 +71,8 @@ extension FHIRResponder {
         }
         if context == nil {
             // Routed only to name the operation in the metrics.
-            let nobody = FHIRAccess(grant: .nothing, actor: nil)
             operation = try? mounted.facade.operation(
-                for: Self.request(to: mounted, head, target.get(), base: "", access: nobody))
+                for: Self.request(to: mounted, head, target.get(), base: "", access: .nobody))
         }
         if let audit, audit.needsFlush || result.status == 401 || result.status == 403 {
             let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)

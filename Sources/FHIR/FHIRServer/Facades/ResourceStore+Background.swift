@@ -5,9 +5,9 @@ extension ResourceStore {
     package init(background db: Database) {
         var settings = FHIRServerSettings(rules: db.services.rules)
         settings.database = db.settings
-        self.init(
-            service: FHIRService(records: db.replica.records, settings: settings, newID: db.newID),
-            base: db.configuredURL ?? "")
+        var service = FHIRService(records: db.replica.records, settings: settings, newID: db.newID)
+        service.db = service.db.acting(for: db.access)
+        self.init(service: service, base: db.configuredURL ?? "")
     }
 
     package var serviceCaller: ServiceCaller { service.db.serviceCaller }

@@ -109,7 +109,7 @@ package struct ResourceStore: Sendable {
         warnings = FacadeWarnings(wantsMarks: wantsMarks)
         var own = service
         own.db = service.db.acting(
-            for: FHIRAccess(grant: .unrestricted, actor: service.access.actor), audit: service.audit
+            for: .server(.service, actor: service.access.actor), audit: service.audit
         ).relaxingHolds(to: .service)
         (self.service, caller, self.base) = (own, service.db, base)
     }

@@ -181,12 +181,10 @@ struct FHIRResponder: Sendable {
     func admit(
         _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
     ) async throws(FHIRFailure) -> FHIRResponder {
-        guard let gatekeeper = service.db.gatekeeper else { return self }
-        var admitted = self
-        if request?.requirement == .isPublic {
-            admitted.service.db = service.db.acting(for: FHIRAccess(grant: .nothing, actor: nil))
-            return admitted
+        guard let gatekeeper = service.db.gatekeeper, request?.requirement != .isPublic else {
+            return self
         }
+        var admitted = self
         admitted.service.db = try await service.db.admitting(
             Self.admissionRequest(request, head, peer, requestID), through: gatekeeper,
             findsPatient: request != nil)

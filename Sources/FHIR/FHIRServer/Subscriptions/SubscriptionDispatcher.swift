@@ -20,7 +20,9 @@ package struct SubscriptionDispatcher: Sendable {
         records: any RecordService, settings: FHIRServerSettings, client: any HookClient,
         logger: Logger
     ) {
-        replica = Database(records: records, settings: settings.database).replica
+        replica =
+            Database(records: records, settings: settings.database, for: .server(.subscriptions))
+            .replica
         self.settings = settings
         self.client = client
         self.logger = logger

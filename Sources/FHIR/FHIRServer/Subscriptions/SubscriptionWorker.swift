@@ -96,7 +96,9 @@ package struct SubscriptionWorker: Sendable {
         client: any HookClient, logger: Logger
     ) {
         self.id = id
-        replica = Database(records: records, settings: settings.database).replica
+        replica =
+            Database(records: records, settings: settings.database, for: .server(.subscriptions))
+            .replica
         server = settings
         self.client = client
         self.logger = logger
@@ -230,11 +232,8 @@ package struct SubscriptionWorker: Sendable {
                         )
                     }
                 } else {
-                    view.confinement = SubscriptionGrants.confinement(
-                        of: subscription.record, base: server.baseURL)
-                    replica.db.screen(
-                        view,
-                        with: SubscriptionGrants.screen(of: subscription.record, mode, replica.db))
+                    view.narrow(
+                        to: SubscriptionGrants.audience(of: subscription.record, mode, replica.db))
                 }
                 reading.scan = .success(
                     try SubscriptionScan(

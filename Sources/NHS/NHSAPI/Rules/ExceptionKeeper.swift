@@ -64,7 +64,7 @@ package struct ExceptionKeeper: Sendable {
         records: any RecordService, settings: DatabaseSettings,
         saveInterval: Duration = .seconds(60)
     ) {
-        let db = Database(records: records, settings: settings)
+        let db = Database(records: records, settings: settings, for: .server(.service))
         (partition, store) = (db.passingHolds.replica, ResourceStore(background: db))
         (roles, name, self.saveInterval) = (.init(settings), db.newID(), saveInterval)
     }

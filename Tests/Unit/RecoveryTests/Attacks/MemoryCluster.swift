@@ -73,7 +73,7 @@ final class MemoryCluster: CoordinatedCluster {
                 groups: { PartitionTransport(partitions: services) },
                 locate: { number, _ in .here(services[number - 1], caches[number - 1]) })
         }
-        database = Database(records: services[0], settings: settings)
+        database = Database(records: services[0], settings: settings, for: .server(.recovery))
     }
 
     var reconciled: any ReconciledCluster {

@@ -47,9 +47,10 @@ struct LookupCall: PartitionCall {
                     let made =
                         try view
                         ?? partition.caches.makeView(
-                            state.reader, at: state.revision, limits: partition.db.limits.search,
+                            state.reader, policy: .server(.partitionLookup), at: state.revision,
+                            in: state, limits: partition.db.limits.search,
                             zone: partition.db.settings.zone)
-                    (made.parsed, made.state) = (parsed, state)
+                    made.parsed = parsed
                     view = made
                     return made
                 }

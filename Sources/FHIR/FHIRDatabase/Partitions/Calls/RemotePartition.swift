@@ -65,9 +65,10 @@ package func servePartitionCall(
         wire.take(), wire.take(), wire.take()
     )
     guard case .here(let base) = await bases.locate(name, confirming: true) else { return nil }
-    let whole = Database(records: base.directRecords, settings: settings.of(base, isCalled: true))
-    guard whole.router.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
-    let db = whole.acting(for: try wire.take())
+    let db = Database(
+        records: base.directRecords, settings: settings.of(base, isCalled: true),
+        for: try wire.take())
+    guard db.router.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
     guard db.layout.all.contains(partition),
         var replica = await db.router.replica(of: partition, in: db)
     else { return nil }
