@@ -201,9 +201,12 @@ package struct Database: Sendable {
         }
     }
 
-    /// One page of a search. The caller notes for the audit log which resources it discloses.
+    /// One page of a search, whose resources are noted for the audit log.
     package func search(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
-        try await Searcher(db: self).page(asked)
+        let page: SearchsetPage = try await Searcher(db: self).page(asked)
+        for resource in page.matches { audit?.noteRead(resource) }
+        for resource in page.added.included { audit?.noteRead(resource) }
+        return page
     }
 
     /// The conflict loop. It repeats an attempt, which reads and then commits, until that returns a value.

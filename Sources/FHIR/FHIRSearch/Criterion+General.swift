@@ -179,7 +179,9 @@ extension SearchView {
             let foreign = try foreignResources(
                 .labelled(type: parameter.type, code: code),
                 in: holders(named: nil, of: [parameter.type]))
-            for resource in foreign ?? [] { add(resource, parameter) }
+            for resource in foreign ?? [] {
+                if let shown = try screened(resource, isLatest: true) { add(shown, parameter) }
+            }
         }
         return labels
     }
@@ -189,7 +191,7 @@ extension SearchView {
         guard let parameter = Parameter.standard(code, of: type) else { return }
         try state?.watch(prefix: Bytes("\(type)/".utf8)) { !parameter.values(in: $0.node).isEmpty }
         for hit in try unindexed(prefix: Bytes("\(type)/".utf8)) {
-            body(try hit.resource(in: self))
+            if let shown = try screened(hit.stored(in: self), isLatest: isCurrent) { body(shown) }
         }
         var range = TermRange.prefix(parameter.id)
         while isIndexed, let posting = try reader.postings(in: range).next() {

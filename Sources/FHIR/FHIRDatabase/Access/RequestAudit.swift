@@ -195,7 +195,7 @@ package final class RequestAudit: Sendable {
     }
 
     /// - Parameter content: the whole resource; nil if there is none.
-    package func noteRead(
+    func noteRead(
         _ key: Bytes, _ content: @autoclosure () -> JSONObject?, version: Revision? = nil
     ) {
         let filing = admission.auditsReads ? content().map(Filing.init) : nil
@@ -214,6 +214,10 @@ package final class RequestAudit: Sendable {
 
     package func noteRead(_ record: Record) {
         noteRead(record.key, Self.content(record), version: record.modRevision)
+    }
+
+    func noteRead(_ version: RecordVersion) {
+        if let record = version.content { noteRead(record) } else { noteRead(version.key, nil) }
     }
 
     /// For a service that tells a caller without the right something that a restriction hides.

@@ -66,7 +66,7 @@ package struct MergeReview: Sendable {
                             .brokenRule, .tooCostly, "it has reached \(Self.listedMax) records")
                     }
                     let count = QueryItem(name: "_count", value: "\(db.limits.pageEntriesMax)")
-                    let page = try await reader.search(
+                    let page = try await Searcher(db: reader).page(
                         SearchsetRequest(target, items + [count] + position, base: base, db.limits))
                     names.formUnion(page.matches.map { "\($0.key.type)/\($0.key.id)" })
                     paging = page.next.map { [QueryItem(name: "_page", value: $0)] }

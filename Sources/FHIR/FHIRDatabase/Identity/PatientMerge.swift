@@ -53,7 +53,7 @@ package struct PatientMerge: Sendable {
     }
 
     /// - Parameter override: as for `MergeComparison.warnings`.
-    /// - Returns: the target as the caller may see it, and the differences that suggest two people.
+    /// - Returns: the target as the caller may see it, noted as read, and the differences that suggest two people.
     package func merge(override: String?) async throws -> (survivor: Resource, warnings: [String]) {
         try await db.transact {
             let plan = try await db.withView(for: .read, plan)
@@ -62,6 +62,7 @@ package struct PatientMerge: Sendable {
             var changes: WriteSet = try writes(plan)
             changes.joinsStrangers = comparison.areStrangers
             guard try await isPreview ? true : commit(changes) else { return nil }
+            db.audit?.noteRead(plan.new.shown)
             return (plan.new.shown, warnings + Self.warnings(plan))
         }
     }

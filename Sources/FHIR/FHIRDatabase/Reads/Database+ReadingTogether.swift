@@ -45,8 +45,8 @@ extension Database {
     }
 
     /// Whether each record is still its key's newest version. It disregards the scopes and the policy.
-    package func areCurrent(_ records: [Record]) async throws(FHIRFailure) -> Bool {
-        let versions: [(key: Bytes, revision: Revision)] = records.map { ($0.key, $0.modRevision) }
+    package func areCurrent(_ records: [SealedRecord]) async throws(FHIRFailure) -> Bool {
+        let versions: [(key: Bytes, revision: Revision)] = records.map { ($0.key, $0.version) }
         // Each key's versions only rise, so the partitions need not agree.
         return try await ViewRunner(anonymous).run(ViewOptions(isRechecked: true)) { view in
             try view.prefetch(versions.map(\.key))

@@ -10,7 +10,7 @@ extension Database {
     ///
     /// - Throws: `noLongerKept` if it was deleted, `missing` if it never existed or is outside the scopes, and `denied` if the policy hides it.
     package func read(_ type: String, _ id: String, for permissions: SMARTPermissions = .read)
-        async throws(FHIRFailure) -> Record
+        async throws(FHIRFailure) -> SealedRecord
     {
         let key = KeptResource.key(type, id)
         let policy = policy
@@ -19,7 +19,7 @@ extension Database {
                 key, at: PartitionSnapshot(), unlessHolding: true, in: self),
             policy?.mayWithhold(record) != true
         {
-            return await tagged(record, metHolds: false)
+            return SealedRecord(await tagged(record, metHolds: false), for: self)
         }
         let patient: String? = type == "Patient" && !isConfined(permissions, type) ? id : nil
         return try await marked(key, for: permissions, patient: patient) { view in
@@ -35,7 +35,7 @@ extension Database {
 
     /// - Parameter version: a versionId.
     package func read(_ type: String, _ id: String, version: String) async throws(FHIRFailure)
-        -> Record
+        -> SealedRecord
     {
         let key = KeptResource.key(type, id)
         let unknown = FHIRFailure(.missing, .notFound, "\(type)/\(id) has no such version")
@@ -66,7 +66,7 @@ extension Database {
     private func marked(
         _ key: Bytes, for permissions: SMARTPermissions, patient: String? = nil,
         _ body: @escaping @Sendable (SearchView) throws -> Record
-    ) async throws(FHIRFailure) -> Record {
+    ) async throws(FHIRFailure) -> SealedRecord {
         let found: ShownRecord = try await withView(for: permissions, isOptimistic: true) { view in
             view.checkForReview(key)
             do {
@@ -81,7 +81,7 @@ extension Database {
         }
         switch found.result {
         case .success(let record):
-            return await tagged(record, metHolds: found.metHolds)
+            return SealedRecord(await tagged(record, metHolds: found.metHolds), for: self)
         case .failure(var failure):
             for mark in await notices(on: [patient.map { [$0] } ?? []], metHolds: true)[0] {
                 failure.diagnostics += ". \(mark.notice)"
@@ -90,21 +90,23 @@ extension Database {
         }
     }
 
-    /// For the preconditions of a write: the record, unless it is missing or outside the scopes. It must not be disclosed.
-    package func recordInScope(
+    /// For the preconditions of a write: the current version, unless the resource is missing or outside the scopes.
+    package func versionInScope(
         _ type: String, _ id: String, asOf criteria: WriteGuard? = nil,
         for permissions: SMARTPermissions
-    ) async throws(FHIRFailure) -> Record? {
+    ) async throws(FHIRFailure) -> Revision? {
         let key = KeptResource.key(type, id)
         let snapshot = PartitionSnapshot(revisions: criteria?.revisions ?? [:])
-        guard isConfined(permissions, type) else { return try await record(key, at: snapshot) }
+        guard isConfined(permissions, type) else {
+            return try await record(key, at: snapshot)?.modRevision
+        }
         return try await ViewRunner(unscreened, at: snapshot).run(
             ViewOptions(permissions: permissions)
-        ) { try $0.resource(key)?.record }.value
+        ) { try $0.resource(key)?.record.modRevision }.value
     }
 
     /// The resource that an operation names.
-    package func instance(_ type: String, _ id: String, version: String? = nil, in view: SearchView)
+    func instance(_ type: String, _ id: String, version: String? = nil, in view: SearchView)
         throws -> Resource
     {
         let key = KeptResource.key(type, id)

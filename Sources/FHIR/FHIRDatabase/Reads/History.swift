@@ -55,6 +55,8 @@ package struct History: Sendable {
         versions: [RecordVersion], count: Int, next: String?, hasWithheld: Bool
     )
 
+    /// Its versions are noted for the audit log.
+    ///
     /// - Parameter count: 0 only counts.
     package func page(
         _ type: String?, _ id: String?, query: [QueryItem], count: Int, token: String?
@@ -63,7 +65,11 @@ package struct History: Sendable {
         let path = [type, id].compactMap(\.self).joined(separator: "/")
         let call = HistoryCall(
             type: type, id: id, query: query, count: count, bytesMax: db.limits.pageBytesMax)
-        return try await db.router.page(call, path: path, token: token, of: self)
+        let page: HistoryPage = try await db.router.page(call, path: path, token: token, of: self)
+        for version in page.versions where ResourceKey(version.key) != nil {
+            db.audit?.noteRead(version)
+        }
+        return page
     }
 
     func pageFromReplica(_ asked: HistoryCall, _ path: String, token: String?)

@@ -29,7 +29,7 @@ package struct Definitions: Sendable {
             source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache.terminology)
     }
 
-    package func profileValidator(_ view: SearchView) throws -> ProfileValidator {
+    func profileValidator(_ view: SearchView) throws -> ProfileValidator {
         let loaded = try loadedDefinitions(view)
         var validator = ProfileValidator(
             source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache)

@@ -74,18 +74,24 @@ package enum SubscriptionGrants {
         }
     }
 
-    /// Whether each owner had a topic's right when it wrote the Subscription.
-    package static func include(_ right: SubscriptionRight, in record: Record) -> Bool {
-        Party.allCases.compactMap { $0.access(in: record) }
-            .allSatisfy { right.isHeld(by: $0.grant.services) }
-    }
-
     /// A notification is no administration, and overrides no rule. A version that was written while authentication was
     /// off has no grants, and the gatekeeper refuses its notifications once that is on.
-    package static func audience(of record: Record, _ mode: RecordPolicy.Mode, _ db: Database)
-        -> ViewPolicy.Audience
-    {
+    ///
+    /// - Parameter right: of a service's topic, which applies its own rules in place of scopes.
+    package static func audience(
+        of record: Record, needing right: SubscriptionRight?, _ mode: RecordPolicy.Mode,
+        _ db: Database
+    ) throws(FHIRFailure) -> ViewPolicy.Audience {
         let parties: [FHIRAccess] = Party.allCases.compactMap { $0.access(in: record) }
+        if let right {
+            // A write with the status `error` keeps the cursor, and its criteria are not checked.
+            guard parties.allSatisfy({ right.isHeld(by: $0.grant.services) }) else {
+                throw FHIRFailure(
+                    .denied, .forbidden,
+                    "The Subscription's creator or last writer lacks the scope or role \(right)")
+            }
+            return .server(.service)
+        }
         let callers = parties.map { RecordPolicy.Caller($0.grant, mode, administers: false) }
         guard let caller = callers.first(where: { $0.kind == .user }) ?? callers.first else {
             return .caller(nil, nil)

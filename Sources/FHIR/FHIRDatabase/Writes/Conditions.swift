@@ -25,12 +25,12 @@ package struct Conditions: Sendable {
                 return try db.disclosed(RecordVersion(record, subRevision: 0), in: $0).content
             }
         }
+        found.match = found.record.map { SealedRecord($0, for: db) }
         return found
     }
 
     /// An identifier also finds a resource that the record policy hides, which would otherwise be created again.
-    package func target(_ type: String, criteria: [QueryItem]) async throws(FHIRFailure) -> Matches
-    {
+    func target(_ type: String, criteria: [QueryItem]) async throws(FHIRFailure) -> Matches {
         let items = criteria.filter { !QueryItem.formatNames.contains($0.name) }
         let identifies = items.allSatisfy { Screen.identifyingCodes.contains($0.name) }
         return try await Conditions(identifies ? db.unscreened : db, base: base).search(type, items)
@@ -185,7 +185,9 @@ extension WriteGuard {
 
 /// What criteria found: one record, or none.
 package struct Matches: Sendable {
-    package var record: Record?
+    var record: Record?
+    /// `record`, for a handler.
+    package fileprivate(set) var match: SealedRecord?
     /// A condition for the write that follows: two requests with the same criteria at the same moment
     /// would otherwise both find nothing, and both create.
     package var stillAll: WriteGuard

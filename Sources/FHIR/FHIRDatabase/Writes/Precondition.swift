@@ -73,12 +73,13 @@ package enum Precondition: Hashable, Sendable {
         }
     }
 
-    package func isMet(by record: Record?) -> Bool {
+    /// - Parameter current: nil if there is no resource.
+    package func isMet(by current: Revision?) -> Bool {
         switch self {
         case .none: true
-        case .version(let version): record?.modRevision == version
-        case .exists: record != nil
-        case .absent: record == nil
+        case .version(let version): current == version
+        case .exists: current != nil
+        case .absent: current == nil
         }
     }
 

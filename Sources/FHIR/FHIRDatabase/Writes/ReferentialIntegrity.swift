@@ -44,7 +44,7 @@ struct ReferentialIntegrity: Sendable {
                 if let other = try view.confined(
                     to: nil, { try Self.referrer(of: key, except: changed, &pastTargets, in: view) }
                 ) {
-                    let name: String? = try view.resource(other.key) == nil ? nil : other.name
+                    let name: String? = try db.name(of: other, in: view)
                     var failure = FHIRFailure(
                         .conflicting, .businessRule,
                         "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name ?? "another resource") refers to it"

@@ -47,7 +47,7 @@ package struct Validation: Sendable {
     }
 
     /// For the terminology operations, whose work counts towards the request's validation budget.
-    package func meteredTerminology(_ view: SearchView) throws -> Terminology {
+    func meteredTerminology(_ view: SearchView) throws -> Terminology {
         var metered = try Definitions(db).terminology(view)
         metered.charge = { [budget] steps in
             budget.charge(steps)

@@ -124,9 +124,7 @@ extension FHIRService {
 
     private func isRestricted(_ id: String) async throws(FHIRFailure) -> Bool {
         guard audit?.admission.policy == .enforced else { return false }
-        return try await db.acting(for: .server(.patientLookup)).withView {
-            try $0.patientRecords.restriction(ids: [id], numbers: []) != .unrestricted
-        }
+        return try await db.isRestricted(patient: id)
     }
 
     /// The Patient's id or NHS number, which a patient's token may leave out.

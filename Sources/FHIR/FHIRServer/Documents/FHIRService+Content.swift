@@ -26,11 +26,11 @@ extension FHIRService {
             )
         }
         let (type, id) = (call.type ?? "", call.id ?? "")
-        let record: Record =
+        let sealed: SealedRecord =
             if let version = call.version { try await db.read(type, id, version: version) } else {
                 try await db.read(type, id)
             }
-        audit?.noteRead(record)
+        let record: Record = sealed.disclose()
         let documents = NamedDocument.all(of: record).filter {
             Hex.encode($0.stored.digest) == digest
         }

@@ -208,6 +208,11 @@ struct OperationCall: Sendable {
         }
     }
 
+    /// The resource that the URL names.
+    func instance(in view: AuditedView) throws -> Resource {
+        try view.instance(type ?? "", id ?? "", version: version)
+    }
+
     func values(_ name: String) -> [JSONValue] {
         parameters.filter { $0.name == name }.map(\.value)
     }
@@ -240,14 +245,6 @@ extension FHIRService {
         }
     }
 
-    /// The resource that the URL names, for an operation whose response discloses it.
-    func readInstance(_ call: OperationCall, in view: SearchView) throws -> Resource {
-        let resource = try db.instance(
-            call.type ?? "", call.id ?? "", version: call.version, in: view)
-        audit?.noteRead(resource)
-        return resource
-    }
-
     static var instantNow: String { Moment.instant(microseconds: wallClockMicroseconds()) }
 
     /// - Parameter body: takes the parameters, and the stored resource if the URL names one.
@@ -256,12 +253,12 @@ extension FHIRService {
         _ body:
             @escaping @Sendable (Terminology, OperationParameters, JSONValue?) throws -> JSONValue
     ) async throws(FHIRFailure) -> FHIRAnswer {
-        try await db.withView(base: call.request.base, for: .read) { view in
-            let instance = call.id == nil ? nil : try readInstance(call, in: view).rendered
+        try await db.withAuditedView(base: call.request.base, for: .read) { view in
+            let instance = call.id == nil ? nil : try call.instance(in: view).rendered
             return FHIRAnswer(
                 status: 200,
                 body: try body(
-                    Validation(db).meteredTerminology(view), OperationParameters(call.parameters),
+                    view.terminology(), OperationParameters(call.parameters),
                     instance))
         }
     }

@@ -27,7 +27,7 @@ extension FHIRService {
             return FHIRAnswer(status: 200, body: terminologyCapabilities(request))
         }
         // Clients ask for it before anything else, so it is served without a quorum, and even without the store.
-        let stored = try? await db.withView(linearizable: false) {
+        let stored = try? await db.withAuditedView(linearizable: false) {
             (unindexed: try $0.unindexedParameters(), custom: try $0.customParameters())
         }
         let custom: [Parameter] = stored?.custom ?? []

@@ -13,7 +13,7 @@ extension FHIRService {
                 return try await create(sent, type, request, nil)
             }
             let matches = try await matches(type, criteria: criteria, request)
-            guard let existing = matches.record else {
+            guard let existing = matches.match else {
                 return try await create(sent, type, request, matches)
             }
             // Nothing is written, so the resource is not validated.
@@ -39,9 +39,9 @@ extension FHIRService {
 
     /// An answer about a resource that is there already.
     func found(
-        _ record: Record, status: Int, _ request: FHIRRequest
+        _ match: SealedRecord, status: Int, _ request: FHIRRequest
     ) throws(FHIRFailure) -> FHIRAnswer {
-        audit?.noteRead(record)
+        let record: Record = match.disclose()
         var answer = FHIRAnswer(status: status)
         answer.version = record.modRevision
         answer.lastModified = record.timestamp

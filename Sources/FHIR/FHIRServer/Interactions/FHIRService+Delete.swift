@@ -42,15 +42,17 @@ extension FHIRService {
         let precondition = try Precondition(request)
         return try await db.transact {
             let matches = try await matches(type, criteria: request.query, request)
-            guard let match = matches.record else {
+            guard let match = matches.match else {
                 try precondition.checkWithoutMatch(type)
                 return FHIRAnswer(status: 204)
             }
-            let id = try Self.identity(match, type: type, agreesWith: nil)
-            guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
+            let id = try Self.identity(match.key, type: type, agreesWith: nil)
+            guard precondition.isMet(by: match.version) else {
+                throw precondition.failure(type, id)
+            }
             let committed = try await commit(
                 WriteSet(
-                    compares: Precondition.version(match.modRevision).compares(match.key),
+                    compares: Precondition.version(match.version).compares(match.key),
                     deletions: [match.key],
                     guards: [matches.stillAll]), request
             )

@@ -39,18 +39,11 @@ extension FHIRService {
                 400, .notSupported, "$document does not persist: POST its result to Bundle")
         }
         let base = call.request.base
-        var document: FHIRAnswer = try await db.withView(base: base, for: .read) { view in
-            let contents = try DocumentContents(of: readInstance(call, in: view), in: view)
-            if let missing = contents.unresolved.first {
-                throw FHIRFailure(
-                    422, .incomplete,
-                    "The document would be incomplete: \(missing) is not on this server, or you may not read it"
-                )
-            }
+        var document: FHIRAnswer = try await db.withAuditedView(base: base, for: .read) { view in
+            let contents = try view.document(of: call.instance(in: view))
             var answer = FHIRAnswer(status: 200)
             var entries: [JSONValue] = []
             for resource in contents.resources {
-                if !entries.isEmpty { audit?.noteRead(resource) }
                 answer.bytesRead += resource.record.value.count
                 answer.documents += NamedDocument.all(of: resource.record)
                 entries.append([

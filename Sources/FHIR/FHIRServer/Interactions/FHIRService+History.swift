@@ -34,11 +34,6 @@ extension FHIRService {
             on: patients, metHolds: page.hasWithheld)
         for (number, version) in page.versions.enumerated() {
             guard let key = ResourceKey(version.key) else { continue }
-            if let record = version.content {
-                audit?.noteRead(record)
-            } else {
-                audit?.noteRead(version.key, nil)
-            }
             answer.bytesRead += version.content?.value.count ?? 0
             entries.append(
                 entry(version, stored[number], key, notices[number], request.base, shape))

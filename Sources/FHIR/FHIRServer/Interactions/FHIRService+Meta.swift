@@ -12,9 +12,9 @@ extension FHIRService {
     /// `$meta`: an instance's `meta`, or the profiles, security labels and tags in use.
     func meta(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
         try call.allow(only: [])
-        return try await db.withView(for: call.id == nil ? .search : .read) { view in
+        return try await db.withAuditedView(for: call.id == nil ? .search : .read) { view in
             guard call.id == nil else {
-                return Self.returning(meta: try readInstance(call, in: view).rendered["meta"])
+                return Self.returning(meta: try call.instance(in: view).rendered["meta"])
             }
             var meta = JSONObject()
             for name in Self.labelNames {
@@ -56,7 +56,9 @@ extension FHIRService {
         let precondition = try Precondition(call.request)
         return try await db.transact {
             let record = try await current(type, id)
-            guard precondition.isMet(by: record) else { throw precondition.failure(type, id) }
+            guard precondition.isMet(by: record.modRevision) else {
+                throw precondition.failure(type, id)
+            }
             var tree = try KeptResource.rendered(record).object ?? JSONObject()
             var meta = tree["meta"]?.object ?? JSONObject()
             for member in given.members {

@@ -104,7 +104,7 @@ extension FHIRService {
         let patch = try ResourcePatch(request)
         return try await db.transact {
             let (record, guards) = try await patchTarget(type, request)
-            let id = try Self.identity(record, type: type, agreesWith: nil)
+            let id = try Self.identity(record.key, type: type, agreesWith: nil)
             let resource = try KeptResource(
                 try patch.applied(to: record), type: type, id: id, method: .patch)
             let committed = try await commit(
@@ -127,20 +127,20 @@ extension FHIRService {
             target = try await current(type, id)
         } else {
             let matches = try await matches(type, criteria: request.query, request)
-            guard let match = matches.record else {
+            guard let match = matches.match else {
                 throw FHIRFailure(404, .notFound, "No \(type) matches the criteria")
             }
             if db.isConfined([.read, .update], type) {
                 // The search was confined by other scopes than those of the patch.
-                _ = try await current(type, try Self.identity(match, type: type, agreesWith: nil))
-            } else {
-                audit?.noteRead(match)
+                let id = try Self.identity(match.key, type: type, agreesWith: nil)
+                _ = try await db.read(type, id, for: [.read, .update])
             }
-            (target, guards) = (match, [matches.guarding(match.key, isPatched: true)])
+            (target, guards) = (match.disclose(), [matches.guarding(match.key, isPatched: true)])
         }
         let precondition = try Precondition(request)
-        guard precondition.isMet(by: target) else {
-            throw precondition.failure(type, try Self.identity(target, type: type, agreesWith: nil))
+        guard precondition.isMet(by: target.modRevision) else {
+            throw precondition.failure(
+                type, try Self.identity(target.key, type: type, agreesWith: nil))
         }
         return (target, guards)
     }
@@ -149,8 +149,6 @@ extension FHIRService {
     ///
     /// - Throws: 410 if the resource was deleted, and 404 if it never existed or is hidden.
     func current(_ type: String, _ id: String) async throws(FHIRFailure) -> Record {
-        let record = try await db.read(type, id, for: [.read, .update])
-        audit?.noteRead(record)
-        return record
+        try await db.read(type, id, for: [.read, .update]).disclose()
     }
 }

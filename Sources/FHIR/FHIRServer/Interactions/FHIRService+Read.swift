@@ -15,15 +15,16 @@ extension FHIRService {
             if let version { try await db.read(type, id, version: version) } else {
                 try await db.read(type, id)
             }
-        return try await EventLoopExecutor.leave(toParse: [record]) { () throws(FHIRFailure) in
-            try content(record, request)
+        return try await EventLoopExecutor.leave(
+            unless: record.byteCount <= EventLoopExecutor.briefBytesMax
+        ) { () throws(FHIRFailure) in
+            try content(record.disclose(), request)
         }
     }
 
     private func content(
         _ record: Record, _ request: FHIRRequest
     ) throws(FHIRFailure) -> FHIRAnswer {
-        audit?.noteRead(record)
         var answer = FHIRAnswer(status: 200)
         answer.version = record.modRevision
         answer.lastModified = record.timestamp

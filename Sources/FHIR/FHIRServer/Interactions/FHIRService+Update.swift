@@ -2,6 +2,7 @@ import AccessModel
 import FHIRCore
 import FHIRDatabase
 import JSON
+import Primitives
 import RecordModel
 
 extension FHIRService {
@@ -64,14 +65,14 @@ extension FHIRService {
         let precondition = try Precondition(request)
         return try await db.transact {
             let matches = try await matches(type, criteria: request.query, request)
-            guard let match = matches.record else {
+            guard let match = matches.match else {
                 try precondition.checkWithoutMatch(type)
                 // Without a match the client's id is used when it gave one.
                 guard let named else {
                     return try await create(sent, type, request, matches)
                 }
                 let resource = try KeptResource(sent, type: type, id: named, method: .put)
-                if try await db.recordInScope(type, named, asOf: matches.stillAll, for: .update)
+                if try await db.versionInScope(type, named, asOf: matches.stillAll, for: .update)
                     != nil
                 {
                     throw FHIRFailure(
@@ -84,24 +85,26 @@ extension FHIRService {
                 if committed.succeeded { return written(201, committed, request) }
                 return nil
             }
-            let id = try Self.identity(match, type: type, agreesWith: named)
-            guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
+            let id = try Self.identity(match.key, type: type, agreesWith: named)
+            guard precondition.isMet(by: match.version) else {
+                throw precondition.failure(type, id)
+            }
             var resource = try KeptResource(sent, type: type, id: id, method: .put)
             if request.namesVersion { resource.replaceLabels() }
             let committed = try await commit(
                 WriteSet(
-                    compares: Precondition.version(match.modRevision).compares(resource.key),
+                    compares: Precondition.version(match.version).compares(resource.key),
                     resources: [resource], guards: [matches.guarding(resource.key)]), request)
             if committed.succeeded { return written(200, committed, request) }
             return nil
         }
     }
 
-    /// The id of a matched record, which the client's own must be when it gave one.
+    /// The id in the key of a match, which the client's own must be when it gave one.
     static func identity(
-        _ match: Record, type: String, agreesWith named: String?
+        _ match: Bytes, type: String, agreesWith named: String?
     ) throws(FHIRFailure) -> String {
-        let id = String(decoding: match.key.dropFirst(type.utf8.count + 1), as: UTF8.self)
+        let id = String(decoding: match.dropFirst(type.utf8.count + 1), as: UTF8.self)
         if let named, named != id {
             throw FHIRFailure(
                 400, .value,

@@ -23,23 +23,21 @@ extension FHIRService {
         }
         let budget = Validation(db).budget
         let profiles = call.values("profile").compactMap(\.string)
-        return try await db.withView(base: call.request.base, for: .read) { view in
+        return try await db.withAuditedView(base: call.request.base, for: .read) { view in
             var issues: [ValidationIssue] = []
             if mode == "delete" {
-                let stored = try readInstance(call, in: view)
+                let stored = try call.instance(in: view)
                 if settings.checksReferences,
-                    let other = try view.referrers(of: stored.record.key, limit: 2).first(where: {
-                        $0.key != stored.record.key
-                    })
+                    let other = try view.referrer(of: stored.record.key)
                 {
                     issues.append(
                         ValidationIssue(
                             .error, .processing, at: stored.key.type,
-                            "\(other.name) refers to it."))
+                            "\(other) refers to it."))
                 }
                 return FHIRAnswer(status: 200, body: ValidationResult(issues).operationOutcome)
             }
-            let resource = try sent ?? readInstance(call, in: view).rendered
+            let resource = try sent ?? call.instance(in: view).rendered
             if let type = call.type { _ = try KeptResource.checked(resource, type: type) }
             issues = Validation.validator.validate(resource, budget: budget).issues.map(\.enforced)
             if resource["resourceType"] == "SearchParameter",
@@ -59,10 +57,10 @@ extension FHIRService {
                         .error, .value, at: "\(call.type ?? "Resource").id",
                         "An update needs the id of its URL."))
             }
-            let more = try Definitions(db).profileValidator(view)
+            let more = try view.profileValidator()
                 .validate(resource, profiles: profiles, budget: budget).issues
             issues += more.filter { $0.code != .tooCostly || !issues.contains($0) }
-            issues += try Definitions(db).profileValidator(view).checkImpliedRules(
+            issues += try view.profileValidator().checkImpliedRules(
                 resource, budget: budget
             ).map(
                 \.enforced

@@ -33,7 +33,6 @@ extension FHIROperation {
     {
         let pair = try await pair(service, call)
         let (survivor, warnings) = try await pair.merge(override: call.request.mergeOverride)
-        service.audit?.noteRead(survivor)
         var parameters: [JSONValue] = []
         if case .json(let body) = call.request.body {
             parameters.append(["name": "input", "resource": body])

@@ -35,35 +35,26 @@ extension FHIRService {
             throw FHIRFailure(400, .structure, "\(fault.location): \(fault.message)")
         }
         let (match, base) = (try PatientMatch(patient), call.request.base)
-        var result: FHIRAnswer = try await db.withView(base: base) { view in
-            let candidates = try match.candidates(in: view)
-            // The total, and the absence of a certain match, tell of candidates that are not returned.
-            var clues = PatientClues()
-            for candidate in candidates.prefix(limits.auditedCountPatientsMax) {
-                clues.add(candidate.patient.tree, key: candidate.patient.record.key)
-            }
-            audit?.note(clues, isWrite: false)
-            let found = candidates.filter {
-                !onlyCertain || $0.grade == .certain
-            }
+        var result: FHIRAnswer = try await db.withAuditedView(base: base) { view in
+            let found = try view.candidates(
+                of: match, onlyCertain: onlyCertain, count: min(count, limits.pageEntriesMax))
             var answer = FHIRAnswer(status: 200)
-            if view.holdReads?.hasWithheld == true {
+            if view.hasWithheld {
                 answer.warning = HoldScreen.notice
             } else if match.hasMistypedNumber {
                 answer.warning =
                     "The NHS number is mistyped: it needs ten digits, with a correct check digit"
             }
             var entries: [JSONValue] = []
-            for candidate in found.prefix(min(count, limits.pageEntriesMax)) {
-                audit?.noteRead(candidate.patient)
+            for candidate in found.first {
                 answer.bytesRead += candidate.patient.record.value.count
                 entries.append(Self.entry(candidate, base: base))
             }
-            if view.holdReads?.hasWithheld == true {
+            if view.hasWithheld {
                 entries.append(Self.outcomeEntry(HoldScreen.notice, .incomplete))
             }
             var bundle = JSONObject([
-                "resourceType": "Bundle", "type": "searchset", "total": .number("\(found.count)"),
+                "resourceType": "Bundle", "type": "searchset", "total": .number("\(found.total)"),
             ])
             if !entries.isEmpty { bundle["entry"] = .array(entries) }
             answer.body = .object(bundle)

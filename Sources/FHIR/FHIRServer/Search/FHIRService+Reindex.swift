@@ -31,10 +31,11 @@ extension FHIRService {
             progress.append(["name": "repaired", "valueDecimal": .number("\(repaired)")])
         }
         if parts.allSatisfy(\.isSearchable) {
-            for fault in try await db.withView({ try $0.parameterFaults() }) {
+            for fault in try await db.withAuditedView({ try $0.parameterFaults() }) {
                 progress.append(["name": "faulty-parameter", "valueString": .string(fault)])
             }
-            for name in try await db.withView({ try $0.unindexedParameters().names.sorted() }) {
+            for name in try await db.withAuditedView({ try $0.unindexedParameters().names.sorted() }
+            ) {
                 progress.append(["name": "unindexed-parameter", "valueString": .string(name)])
             }
         }

@@ -19,7 +19,7 @@ extension FHIRService {
         var asked = try SearchsetRequest(target, items, base: request.base, limits)
         (asked.isStrict, asked.explains) = (request.prefer.isStrict, request.prefer.explains)
         asked.namesPatient = { !PatientClues(request).ids.isEmpty }
-        return try await db.search(asked).answer(audit)
+        return try await db.search(asked).answer()
     }
 
     static func outcomeEntry(
@@ -37,12 +37,11 @@ extension FHIRService {
 }
 
 extension SearchsetPage {
-    fileprivate func answer(_ audit: RequestAudit?) -> FHIRAnswer {
+    fileprivate func answer() -> FHIRAnswer {
         var answer = FHIRAnswer(status: 200)
         var entries: [JSONValue] = []
         for (resources, mode) in [(matches, "match"), (added.included, "include")] {
             for resource in resources {
-                audit?.noteRead(resource)
                 answer.bytesRead += resource.record.value.count
                 entries.append([
                     "fullUrl": .string(

@@ -15,15 +15,21 @@ struct SubscriptionScan: Sendable {
             case change(SubscriptionStatus.Change)
         }
 
-        var content: Content
+        let sealed: SealedNotification<Content>
         /// Of the change that it reports.
-        var version: RecordVersion
-        /// The content for the audit event; nil if there is none.
-        var tree: JSONObject?
+        let timestamp: HybridTimestamp
+        let needsNumber: Bool
         /// The id of an event, if the same change has a further one.
-        var unfinished: String?
-        /// The key of the resource that it tells of, if that is not the one that has changed.
-        var subject: Bytes?
+        let unfinished: String?
+
+        fileprivate init(
+            _ content: Content, of version: RecordVersion, tree: JSONObject?,
+            unfinished: String? = nil, subject: Bytes? = nil
+        ) {
+            sealed = SealedNotification(content, of: version, tree: tree, subject: subject)
+            (timestamp, self.unfinished) = (version.timestamp, unfinished)
+            needsNumber = if case .change = content { true } else { false }
+        }
     }
 
     private static let changesMax = 10_000
@@ -42,10 +48,12 @@ struct SubscriptionScan: Sendable {
     /// - Parameters:
     ///   - delivered: the ids of the events of the change at `start` that need not be sent again.
     ///   - root: the server's URL.
+    ///   - audience: the view is narrowed to it.
     init(
-        _ hook: RestHook, from start: VersionPosition, delivered: [String], root: String,
-        in view: SearchView
+        _ hook: RestHook, for audience: ViewPolicy.Audience, from start: VersionPosition,
+        delivered: [String], root: String, in view: SearchView
     ) throws {
+        view.narrow(to: audience)
         (position, self.hook, base) = (start, hook, view.base)
         let reader = try view.reader
         guard start.revision >= reader.historyFloor else { throw Self.erased(from: start.revision) }
@@ -73,9 +81,9 @@ struct SubscriptionScan: Sendable {
                     notification = try events.first.map {
                         let marks = try NotifiedMarks(on: $0.subject ?? change.key, in: view)
                         return Notification(
-                            content: .request(
+                            .request(
                                 hook.notification(ofEvent: marks.added(toEvent: $0.json))),
-                            version: version,
+                            of: version,
                             tree: tree, unfinished: events.count > 1 ? $0.json["id"]?.string : nil,
                             subject: $0.subject)
                     }
@@ -108,7 +116,7 @@ struct SubscriptionScan: Sendable {
             hook.changes == nil
             ? .request(try hook.notification(of: resource, marks))
             : .change(.init(version: version, resource: marks.added(toResource: resource.rendered)))
-        return Notification(content: content, version: version, tree: resource.tree)
+        return Notification(content, of: version, tree: resource.tree)
     }
 
     /// The filters, the scopes and the policy judge the content that was deleted. If that is erased or damaged, every
@@ -116,7 +124,7 @@ struct SubscriptionScan: Sendable {
     private static func notification(
         ofDeletion version: RecordVersion, _ search: Search, in view: SearchView
     ) throws -> Notification? {
-        var found = Notification(content: .change(.init(version: version)), version: version)
+        let content = Notification.Content.change(.init(version: version))
         let reader = try view.reader
         let deleted: Record? = try reader.history(
             of: version.key, below: version.position, limit: 1, bytesMax: .max
@@ -125,12 +133,12 @@ struct SubscriptionScan: Sendable {
             throw erased(from: version.modRevision)
         }
         guard deleted?.matchesChecksum == true else {
-            return view.showsWithoutContent(version.key) ? found : nil
+            return view.showsWithoutContent(version.key)
+                ? Notification(content, of: version, tree: nil) : nil
         }
         guard let resource = try view.resource(deletedBy: version), try search.wouldMatch(resource)
         else { return nil }
-        found.tree = resource.tree
-        return found
+        return Notification(content, of: version, tree: resource.tree)
     }
 
     static func erased(from revision: Revision) -> FHIRFailure {

@@ -132,8 +132,8 @@ extension FHIRService {
     /// `Subscription/ID/$status`.
     func subscriptionStatus(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
         try call.allow(only: [])
-        let subscription: Resource = try await db.withView(for: .read) {
-            try readInstance(call, in: $0)
+        let subscription: Resource = try await db.withAuditedView(for: .read) {
+            try call.instance(in: $0)
         }
         let hasTopic: Bool = subscription.tree["criteria"]?.string == ChangeTopic.url
         let status = SubscriptionStatus(

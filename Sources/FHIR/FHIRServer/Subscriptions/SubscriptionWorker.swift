@@ -223,21 +223,11 @@ package struct SubscriptionWorker: Sendable {
                 }
                 view.base = server.database.presentBase(cursor.base)
                 let hook = try RestHook(subscription.treeWithSecrets, server)
-                if let right = hook.topic?.right {
-                    // A write with the status `error` keeps the cursor, and its criteria are not checked.
-                    guard SubscriptionGrants.include(right, in: subscription.record) else {
-                        throw FHIRFailure(
-                            403, .forbidden,
-                            "The Subscription's creator or last writer lacks the scope or role \(right)"
-                        )
-                    }
-                } else {
-                    view.narrow(
-                        to: SubscriptionGrants.audience(of: subscription.record, mode, replica.db))
-                }
+                let audience: ViewPolicy.Audience = try SubscriptionGrants.audience(
+                    of: subscription.record, needing: hook.topic?.right, mode, replica.db)
                 reading.scan = .success(
                     try SubscriptionScan(
-                        hook, from: start, delivered: delivered,
+                        hook, for: audience, from: start, delivered: delivered,
                         root: FHIRBase.root(of: view.base, mount: server.mount), in: view
                     ))
             } catch let failure as FHIRFailure {
@@ -276,7 +266,7 @@ package struct SubscriptionWorker: Sendable {
             return true
         }
         if let notification = scan.notification {
-            behindSince = notification.version.timestamp
+            behindSince = notification.timestamp
             if status == "requested" {
                 try await setStatus("active", of: subscription)
                 return true
@@ -321,18 +311,20 @@ package struct SubscriptionWorker: Sendable {
         _ clock: @Sendable () -> ContinuousClock.Instant
     ) async throws(FHIRFailure) -> Bool {
         var number: Int?
-        if case .change = notification.content {
+        if notification.needsNumber {
             number = try await replica.eventNumber(at: scan.position, of: id, epoch: cursor.epoch)
             guard number != nil else { return true }
         }
-        if let refusal = try await admit(notification, to: scan.hook, subscription) {
-            try await failed(refusal, subscription, isCertain: true, at: clock())
-            return false
-        }
         let isAccepted: Bool
-        switch notification.content {
-        case .request(let request): isAccepted = try await send(request, subscription, clock)
-        case .change(let change):
+        switch try await notification.sealed.disclose(
+            to: scan.hook.endpoint.authority, for: subscription, needing: scan.hook.topic?.right,
+            in: replica.db)
+        {
+        case .refused(let cause):
+            try await failed(cause, subscription, isCertain: true, at: clock())
+            return false
+        case .send(.request(let request)): isAccepted = try await send(request, subscription, clock)
+        case .send(.change(let change)):
             let status = SubscriptionStatus(
                 kind: .event, subscription: subscription, events: number, base: scan.base)
             isAccepted = try await send(status, of: change, scan.hook, clock)
@@ -352,34 +344,6 @@ package struct SubscriptionWorker: Sendable {
             return false
         }
         return try await send(request, status.subscription, clock)
-    }
-
-    /// Checks the owners' present rights, and audits the notification before it leaves.
-    ///
-    /// - Returns: the cause, if it must not be sent.
-    private func admit(
-        _ notification: SubscriptionScan.Notification, to hook: RestHook,
-        _ subscription: Resource
-    )
-        async throws(FHIRFailure) -> String?
-    {
-        guard let gatekeeper = server.gatekeeper else { return nil }
-        let owners = SubscriptionGrants.owners(of: subscription.record)
-        switch await gatekeeper.admitNotification(for: owners, needing: hook.topic?.right) {
-        case .failure(let denial) where denial.kind == .forbidden: return denial.message
-        case .failure(let denial): throw FHIRFailure(denial)
-        case .success(let admission):
-            let audit = RequestAudit(gatekeeper, admission, on: replica.db)
-            audit.noteRead(
-                notification.subject ?? notification.version.key, notification.tree,
-                version: notification.subject == nil ? notification.version.modRevision : nil)
-            audit.noteRead(subscription)
-            let withheld = await audit.flush(
-                "notification", isWrite: false, outcome: .done,
-                destination: hook.endpoint.authority)
-            if let withheld { throw withheld }
-            return nil
-        }
     }
 
     /// - Returns: whether the endpoint accepted the notification.

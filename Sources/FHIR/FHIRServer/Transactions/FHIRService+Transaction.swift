@@ -27,7 +27,7 @@ extension FHIRService {
         let hasBoth: Bool = !reads.isEmpty && entries.contains { !$0.isRead }
         let needs: ReadNeeds? = hasBoth ? await rehearse(reads) : nil
         for _ in 0...limits.conflictRetriesMax {
-            var (applied, kept): (AppliedTxn?, [Record]) = (nil, [])
+            var (applied, kept): (AppliedTxn?, [SealedRecord]) = (nil, [])
             try await db.withNewIDs(for: sent.compactMap { $0["resource"] }) {
                 ids throws(FHIRFailure) in
                 (applied, kept) = try await write(entries, request, &answers, ids, needs)
@@ -49,10 +49,10 @@ extension FHIRService {
     private func write(
         _ entries: [BundleEntry], _ request: FHIRRequest, _ answers: inout [JSONValue],
         _ source: NewIDs, _ needs: ReadNeeds?
-    ) async throws(FHIRFailure) -> (AppliedTxn?, kept: [Record]) {
+    ) async throws(FHIRFailure) -> (AppliedTxn?, kept: [SealedRecord]) {
         // Over all attempts, so that a resource keeps the id that others refer to.
         let ids = entries.map { $0.request.method == .post ? source.next() : "" }
-        return try await db.transact { () -> (AppliedTxn?, kept: [Record])? in
+        return try await db.transact { () -> (AppliedTxn?, kept: [SealedRecord])? in
             let steps = try await self.steps(entries, ids, source)
             let plan = try await self.plan(entries, steps)
             var (writes, order) = try plan.writes()
@@ -66,7 +66,7 @@ extension FHIRService {
             let committed = order.isEmpty ? nil : try await commit(writes, request)
             // What the plan was made from has changed: it is made anew.
             if committed?.succeeded == false { return nil }
-            var kept: [Record] = []
+            var kept: [SealedRecord] = []
             for step in plan.steps {
                 if case .keep(let record) = step.action {
                     kept.append(record)
@@ -115,7 +115,7 @@ extension FHIRService {
                 target.sentVersion = sent["meta"]?["versionId"]?.string
                 target.isCanonical = sent["url"]?.string == step.fullURL
             }
-            if case .keep(let record) = step.action { target.version = "\(record.modRevision)" }
+            if case .keep(let record) = step.action { target.version = "\(record.version)" }
             if let fullURL = step.fullURL { plan.resolver.add(fullURL: fullURL, target) }
             guard let alias = step.alias, alias != step.identity else { continue }
             plan.resolver.add(alias: alias, target)
@@ -132,7 +132,7 @@ extension FHIRService {
         guard let key = ResourceKey(Array(name.utf8)), let version,
             EntityTag.version(version) != nil
         else { return false }
-        return try await db.recordInScope(key.type, key.id, for: .read) != nil
+        return try await db.versionInScope(key.type, key.id, for: .read) != nil
     }
 
     /// The steps in the order of their entries. An entry whose criteria name others is planned after them.
@@ -191,15 +191,15 @@ extension FHIRService {
             step.compares = Precondition.absent.compares(KeptResource.key(type, newID))
             guard let criteria = try request.createCriteria() else { return step }
             let matches = try await matches(type, criteria: criteria, request)
-            guard let match = matches.record else {
+            guard let match = matches.match else {
                 step.guards = [matches.guarding(KeptResource.key(type, newID))]
                 return step
             }
             try await OwnCriteriaRule(db, base: request.base).check(tree, found: matches)
             step.guards = [matches.stillAll]
-            step.id = try Self.identity(match, type: type, agreesWith: nil)
+            step.id = try Self.identity(match.key, type: type, agreesWith: nil)
             step.action = .keep(match)
-            step.compares = Precondition.version(match.modRevision).compares(match.key)
+            step.compares = Precondition.version(match.version).compares(match.key)
         case (.instance(let type, let id), .put):
             step.id = id
             let sent = try request.resource()
@@ -216,18 +216,20 @@ extension FHIRService {
             let precondition = try Precondition(request)
             let matches = try await matches(type, criteria: request.query, request)
             step.guards = [matches.stillAll]
-            guard let match = matches.record else {
+            guard let match = matches.match else {
                 try precondition.checkWithoutMatch(type)
                 return step
             }
-            step.id = try Self.identity(match, type: type, agreesWith: nil)
-            guard precondition.isMet(by: match) else { throw precondition.failure(type, step.id) }
+            step.id = try Self.identity(match.key, type: type, agreesWith: nil)
+            guard precondition.isMet(by: match.version) else {
+                throw precondition.failure(type, step.id)
+            }
             step.action = .delete
-            step.compares = Precondition.version(match.modRevision).compares(match.key)
+            step.compares = Precondition.version(match.version).compares(match.key)
         case (.type(let type), .patch), (.instance(let type, _), .patch):
             let patch = try ResourcePatch(request)
             let (record, guards) = try await patchTarget(type, request)
-            step.id = try Self.identity(record, type: type, agreesWith: nil)
+            step.id = try Self.identity(record.key, type: type, agreesWith: nil)
             step.action = .put(try patch.applied(to: record))
             (step.compares, step.guards) = (
                 Precondition.version(record.modRevision).compares(record.key), guards
@@ -249,19 +251,19 @@ extension FHIRService {
         let precondition = try Precondition(request)
         let matches = try await matches(type, criteria: request.query, request)
         step.action = .put(sent)
-        if let match = matches.record {
-            step.id = try Self.identity(match, type: type, agreesWith: named)
-            guard precondition.isMet(by: match) else {
+        if let match = matches.match {
+            step.id = try Self.identity(match.key, type: type, agreesWith: named)
+            guard precondition.isMet(by: match.version) else {
                 throw precondition.failure(type, step.id)
             }
-            step.compares = Precondition.version(match.modRevision).compares(match.key)
+            step.compares = Precondition.version(match.version).compares(match.key)
         } else {
             try precondition.checkWithoutMatch(type)
             step.id = named ?? source.next()
             let key = KeptResource.key(type, step.id)
             step.hasNewID = named == nil
             if named != nil,
-                try await db.recordInScope(type, step.id, asOf: matches.stillAll, for: .update)
+                try await db.versionInScope(type, step.id, asOf: matches.stillAll, for: .update)
                     != nil
             {
                 throw FHIRFailure(
@@ -281,7 +283,7 @@ extension FHIRService {
         let precondition = try Precondition(request)
         if precondition == .none { return [] }
         let key = KeptResource.key(type, id)
-        let stored = try await db.recordInScope(
+        let stored = try await db.versionInScope(
             type, id, for: request.method == .delete ? .delete : .update)
         guard precondition.isMet(by: stored) else {
             throw precondition.failure(type, id)

@@ -12,7 +12,7 @@ struct TransactionPlan: Sendable {
             case put(JSONValue)
             case delete
             /// A conditional create that found its resource.
-            case keep(Record)
+            case keep(SealedRecord)
             /// A conditional delete that found none.
             case nothing
         }
