@@ -54,15 +54,16 @@ import Testing
 
     @Test func viewsShareAMemoOnlyUntilTheNextEntry() async throws {
         try await withIndexedFHIR { fhir in
-            let first = try SearchView(fhir.service.reader())
-            #expect(try HoldReads(of: first) == nil && first.findAll("Basic", []).isEmpty)
+            let policy = ViewPolicy(.caller(nil, nil), holds: .read(isOptimistic: false) { nil })
+            let first = try SearchView(fhir.service.reader(), policy: policy)
+            #expect(try first.holdReads == nil && first.findAll("Basic", []).isEmpty)
             #expect(try SearchView(fhir.service.reader(), earlier: first.memo).memo === first.memo)
             let unindexed = PutRequest(
                 key: Bytes("Basic/b".utf8), value: Bytes(#"{"resourceType":"Basic"}"#.utf8))
             let marker = PutRequest(key: RecoveryHold.marker, value: [])
             try fhir.service.apply(TxnRequest(success: [.put(unindexed), .put(marker)]))
-            let later = try SearchView(fhir.service.reader(), earlier: first.memo)
-            #expect(try HoldReads(of: later) != nil)
+            let later = try SearchView(fhir.service.reader(), policy: policy, earlier: first.memo)
+            #expect(later.holdReads != nil)
             #expect(try later.findAll("Basic", []).map(\.name) == ["Basic/b"])
         }
     }
