@@ -30,7 +30,7 @@ extension Issuer {
         }
         let settings = try entry.settings([
             "issuer", "jwks", "trusted-ca-file", "audiences", "allow", "claims", "require",
-            "forbid", "grant", "roles",
+            "forbid", "grant", "roles", "authorization-endpoint", "token-endpoint", "smart-capabilities",
         ])
         func needed(_ key: String) throws(BearerError) -> YAMLValue.Entry {
             guard let found = settings[key] else {
@@ -59,6 +59,9 @@ extension Issuer {
             roles[role.key] = try role.scopes(within: limit)
         }
         self.limit = limit
+        authorizationEndpoint = try settings["authorization-endpoint"]?.endpoint()
+        tokenEndpoint = try settings["token-endpoint"]?.endpoint()
+        capabilities = try settings["smart-capabilities"]?.texts() ?? []
     }
 
     private mutating func readClaimNames(_ entry: YAMLValue.Entry) throws(BearerError) {
@@ -119,6 +122,14 @@ extension YAMLValue.Entry {
             }
             return text
         }
+    }
+
+    fileprivate func endpoint() throws(BearerError) -> String {
+        let url: String = try text()
+        guard KeySetSource.isProtected(url: url) else {
+            throw fault("expected an https URL, or an http URL on loopback")
+        }
+        return url
     }
 
     fileprivate func keySet() throws(BearerError) -> KeySetSource {

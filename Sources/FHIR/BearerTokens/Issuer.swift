@@ -15,7 +15,7 @@ package struct Issuer: Sendable {
     /// `--fhir-audience`, from which that of every base follows.
     let audience: String?
     /// Otherwise, by base.
-    var audiences: [String: [String]] = [:]
+    package internal(set) var audiences: [String: [String]] = [:]
     /// The first that a token has counts.
     var subjectClaims: [String] = ["sub", "client_id"]
     var clientClaims: [String] = ["client_id", "azp", "appid"]
@@ -36,7 +36,10 @@ package struct Issuer: Sendable {
     /// Scopes for a word of the scope claims.
     var roles: [String: [String]] = [:]
     /// nil for the flags, whose tokens count as they are spelled.
-    var limit: ScopeLimit?
+    package internal(set) var limit: ScopeLimit?
+    /// For SMART's discovery.
+    package var authorizationEndpoint, tokenEndpoint: String?
+    package var capabilities: [String] = []
 
     package init(
         keySet: KeySetSource, issuer: String, audience: String?, trustedCAFile: String? = nil
@@ -52,6 +55,17 @@ package struct Issuer: Sendable {
     /// Empty if the base takes no tokens of this issuer.
     func audiences(of base: String) -> [String] {
         audience.map { [Audience.of(base: base, configured: $0)] } ?? audiences[base] ?? []
+    }
+
+    /// SMART's discovery has one provider for a base: the first with endpoints, or else the first. One that names the
+    /// base comes before that of the flags, which serves every base but names only the built-in one.
+    ///
+    /// - Parameter base: nil for a base that no issuer names.
+    package static func advertised(for base: String?, among issuers: [Issuer]) -> Issuer? {
+        let serving: [Issuer] =
+            issuers.filter { $0.audience == nil ? $0.audiences[base ?? ""] != nil : base == "fhir" }
+            + issuers.filter { $0.audience != nil }
+        return serving.first { $0.tokenEndpoint ?? $0.authorizationEndpoint != nil } ?? serving.first
     }
 
     func checkConditions(_ claims: JSONValue, base: String) throws(BearerError) {

@@ -11,6 +11,7 @@ package struct LocalIssuer {
         package var subject: String
         package var scope: String
         package var patient: String?
+        package var organisation: String?
         /// Seconds since 1970.
         package var expiry: Int
 
@@ -74,6 +75,7 @@ package struct LocalIssuer {
             "exp": .number(String(claims.expiry)),
         ])
         if let patient = claims.patient { payload["patient"] = .string(patient) }
+        payload["organisation"] = claims.organisation.map(JSONValue.string)
         let signed = [header, .object(payload)].map { Base64.url.encode($0.serialized()) }
             .joined(separator: ".")
         return signed + "." + Base64.url.encode(try key.es256Signature(of: Bytes(signed.utf8)))

@@ -23,6 +23,12 @@ package final class VerifiedToken: Equatable, Sendable {
 
     init(claims: JSONValue, issuer: Issuer, base: String = "fhir") throws(BearerError) {
         try issuer.checkConditions(claims, base: base)
+        // RFC 7800 §3, RFC 8705 §3 and RFC 9449 §7.2. Accepting it would make a stolen token usable without its key.
+        guard claims[present: "cnf"] == nil else {
+            throw BearerError(
+                "The token is bound to a key (cnf), and this server checks no proof of possession. Ask the issuer for a bearer token"
+            )
+        }
         guard let expiry = Self.seconds(claims["exp"]),
             let notBefore = Self.seconds(claims[present: "nbf"] ?? 0)
         else {

@@ -27,8 +27,9 @@ package struct FHIRServerSettings: Sendable {
     package var origins = OriginPolicy()
     /// TLS; nil serves clear text.
     package var security: ServerSecurity?
-    /// nil if the server accepts no SMART tokens.
+    /// For the bases that `smartByBase` lacks; nil if no issuer serves them.
     package var smart: SMARTConfiguration?
+    package var smartByBase: [String: SMARTConfiguration] = [:]
     /// The APIs beside `/fhir`.
     package var facades: [any FHIRFacade] = [] {
         didSet {

@@ -138,7 +138,7 @@ struct FHIROptions: ParsableArguments {
         settings.subscriptions.trustedCAFile = fhirSubscriptionTrustedCaFile
         settings.subscriptions.countPerCallerMax = fhirSubscriptionsPerCaller
         settings.checksReferences = fhirReferentialIntegrity
-        settings.smart = tokens.smartConfiguration
+        tokens.advertise(in: &settings)
         return settings
     }
 }

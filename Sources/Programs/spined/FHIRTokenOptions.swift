@@ -1,3 +1,4 @@
+import AccessModel
 import ArgumentParser
 import BearerTokens
 import FHIRServer
@@ -59,26 +60,39 @@ struct FHIRTokenOptions: ParsableArguments {
         }
     }
 
+    /// The discovery flags describe the first.
     var issuers: [Issuer] {
-        guard let fhirJwks, let fhirIssuer else { return fhirIssuersFile ?? [] }
-        return [
-            Issuer(
+        var all: [Issuer] = fhirIssuersFile ?? []
+        if let fhirJwks, let fhirIssuer {
+            let own = Issuer(
                 keySet: fhirJwks, issuer: fhirIssuer, audience: fhirAudience,
                 trustedCAFile: fhirJwksTrustedCaFile)
-        ] + (fhirIssuersFile ?? [])
+            all.insert(own, at: 0)
+        }
+        guard let first = all.first else { return [] }
+        all[0].authorizationEndpoint = first.authorizationEndpoint ?? fhirAuthorizationEndpoint
+        all[0].tokenEndpoint = first.tokenEndpoint ?? fhirTokenEndpoint
+        all[0].capabilities += (fhirSmartCapabilities ?? "").split { $0 == "," || $0 == " " }.map(
+            String.init)
+        return all
     }
 
-    /// SMART's document has room for one provider.
-    var smartConfiguration: SMARTConfiguration? {
-        guard let first = issuers.first else { return nil }
+    func advertise(in settings: inout FHIRServerSettings) {
+        settings.smart = smartConfiguration(of: nil)
+        for base in issuers.flatMap(\.audiences.keys) {
+            settings.smartByBase[base] = smartConfiguration(of: base)
+        }
+    }
+
+    private func smartConfiguration(of base: String?) -> SMARTConfiguration? {
+        guard let issuer = Issuer.advertised(for: base, among: issuers) else { return nil }
         var smart = SMARTConfiguration()
-        smart.authorizationEndpoint = fhirAuthorizationEndpoint
-        smart.tokenEndpoint = fhirTokenEndpoint
-        smart.issuer = first.identifier
-        smart.capabilities = (fhirSmartCapabilities ?? "").split { $0 == "," || $0 == " " }.map(
-            String.init)
+        smart.authorizationEndpoint = issuer.authorizationEndpoint
+        smart.tokenEndpoint = issuer.tokenEndpoint
+        (smart.issuer, smart.capabilities) = (issuer.identifier, issuer.capabilities)
+        smart.scopes = issuer.limit?.narrowing(smart.scopes) ?? smart.scopes
         // The document is public, and a query may hold a secret.
-        if case .url(let url) = first.keySet, !url.contains("?") { smart.keySetURL = url }
+        if case .url(let url) = issuer.keySet, !url.contains("?") { smart.keySetURL = url }
         return smart
     }
 }

@@ -7,6 +7,7 @@ package struct SMARTConfiguration: Sendable {
     package var tokenEndpoint: String?
     /// The authorization server's capabilities, such as `launch-standalone`.
     package var capabilities: [String] = []
+    package var scopes: [String] = ["system/*.cruds", "user/*.cruds", "patient/*.cruds"]
     package var issuer: String?
     package var keySetURL: String?
 
@@ -29,7 +30,7 @@ package struct SMARTConfiguration: Sendable {
         document["grant_types_supported"] =
             authorizationEndpoint == nil
             ? ["client_credentials"] : ["authorization_code", "client_credentials"]
-        document["scopes_supported"] = ["system/*.cruds", "user/*.cruds", "patient/*.cruds"]
+        document["scopes_supported"] = .array(scopes.map(JSONValue.string))
         document["code_challenge_methods_supported"] = ["S256"]
         document["capabilities"] = .array(
             Set(Self.enforced + capabilities).sorted().map(JSONValue.string))
@@ -58,10 +59,12 @@ package struct SMARTConfiguration: Sendable {
 }
 
 extension FHIRService {
+    var smart: SMARTConfiguration? { settings.smartByBase[db.mount] ?? settings.smart }
+
     func smartConfiguration() throws(FHIRFailure) -> FHIRAnswer {
-        guard let smart = settings.smart else {
+        guard let smart else {
             throw FHIRFailure(
-                404, .notSupported, "This server accepts no SMART tokens: it has no --fhir-jwks")
+                404, .notSupported, "This base accepts no SMART tokens: the server has no --fhir-jwks, and no issuer in --fhir-issuers-file names the base")
         }
         var answer = FHIRAnswer(status: 200, body: smart.document)
         answer.contentType = "application/json"

@@ -35,7 +35,7 @@ extension FHIRService {
             ["name": .string(code), "type": .string(kind.rawValue)]
         }
         var security = JSONObject(["cors": .bool(settings.cors.isEnabled)])
-        settings.smart?.describe(in: &security)
+        smart?.describe(in: &security)
         let rest: JSONValue = [
             "mode": "server",
             "documentation": .string(

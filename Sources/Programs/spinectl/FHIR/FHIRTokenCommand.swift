@@ -21,6 +21,8 @@ struct FHIRTokenCommand: AsyncParsableCommand {
     var scope: [String]
     @Option(help: "The id of the Patient that patient/ scopes are confined to.")
     var patient: String?
+    @Option(help: "A code for the claim organisation, which an issuers file can name.")
+    var organisation: String?
     @Option(help: "The name of the caller.")
     var subject = "local"
     @Option(help: "Seconds until the token expires.")
@@ -66,12 +68,13 @@ struct FHIRTokenCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let claims = LocalIssuer.Claims(
+        var claims = LocalIssuer.Claims(
             issuer: issuer,
             audience: Audience.of(base: target.base ?? "fhir", configured: audience),
             subject: subject,
             scope: scopes.joined(separator: " "), patient: patient,
             expiry: Int(wallClockMicroseconds() / 1_000_000) + lifetime)
+        claims.organisation = organisation
         do {
             print(try LocalIssuer(keyFile: signingKey).token(claims))
         } catch {
