@@ -30,7 +30,8 @@ extension Issuer {
         }
         let settings = try entry.settings([
             "issuer", "jwks", "trusted-ca-file", "audiences", "allow", "claims", "require",
-            "forbid", "grant", "roles", "authorization-endpoint", "token-endpoint", "smart-capabilities",
+            "forbid", "grant", "roles", "authorization-endpoint", "token-endpoint",
+            "smart-capabilities",
         ])
         func needed(_ key: String) throws(BearerError) -> YAMLValue.Entry {
             guard let found = settings[key] else {

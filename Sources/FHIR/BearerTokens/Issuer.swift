@@ -65,7 +65,8 @@ package struct Issuer: Sendable {
         let serving: [Issuer] =
             issuers.filter { $0.audience == nil ? $0.audiences[base ?? ""] != nil : base == "fhir" }
             + issuers.filter { $0.audience != nil }
-        return serving.first { $0.tokenEndpoint ?? $0.authorizationEndpoint != nil } ?? serving.first
+        return serving.first { $0.tokenEndpoint ?? $0.authorizationEndpoint != nil }
+            ?? serving.first
     }
 
     func checkConditions(_ claims: JSONValue, base: String) throws(BearerError) {

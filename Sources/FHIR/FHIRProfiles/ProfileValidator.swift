@@ -7,7 +7,7 @@ import JSON
 /// Checks resources against profiles and extension definitions. It does not repeat the checks of
 /// `ResourceValidator`, and skips JSON that does not fit the schema.
 package struct ProfileValidator {
-    private let profiles: Profiles
+    package let profiles: Profiles
     private let terminology: Terminology
     private let forms: QuestionnaireFinder
 

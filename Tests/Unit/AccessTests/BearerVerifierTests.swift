@@ -127,7 +127,9 @@ import Testing
             ),
             (#""sub":"s","exp":1,"scope":"patient/*.r""#, "jwt:s"),
             (#""sub":"s""#, nil), (#""sub":"s","exp":"1""#, nil), (#""sub":"s","exp":1e999"#, nil),
-            (#""exp":1"#, nil),
+            (#""exp":1"#, nil), (#""sub":"s","exp":1,"cnf":{"jkt":"k"}"#, nil),
+            (#""sub":"s","exp":1,"cnf":{"x5t#S256":"c"}"#, nil),
+            (#""sub":"s","exp":1,"cnf":{}"#, nil),
             (#""sub":"a\nb","exp":1"#, nil), (#""sub":"s","exp":1,"patient":"a,b""#, nil),
             (#""sub":"s","exp":1,"patient":7"#, nil), (#""sub":"s","exp":99,"nbf":31"#, nil),
         ] as [(String, String?)])

@@ -57,6 +57,9 @@ final class TestGatekeeper: FHIRGatekeeper {
             auditsReads: audits, auditsWrites: audits, ticket: Ticket(self))
         admission.policy = state.withLock(\.policy)
         admission.grant.namesPatientByNumber = parts[0] == Self.login
+        // An actor `name@CODE` has that organisation.
+        admission.auditDetail[.organisation] = parts[0].split(separator: "@").dropFirst().first.map(
+            String.init)
         return .success(admission)
     }
 

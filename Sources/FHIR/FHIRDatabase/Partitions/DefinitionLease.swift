@@ -161,7 +161,8 @@ struct DefinitionsCall: PartitionCall {
             let reader = given.latest
             var reply = Reply(revision: reader.revision)
             if try reader.isUnchanged(
-                Self.prefixes + [DefinitionLease.changeKey], after: since, through: reader.revision)
+                Self.prefixes + [DefinitionLease.changeKey, UniqueParameters.markerKey],
+                after: since, through: reader.revision)
             {
                 return (reply, 0)
             }

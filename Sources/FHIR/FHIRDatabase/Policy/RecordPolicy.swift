@@ -16,6 +16,8 @@ package enum RecordPolicy {
 
     package enum Rule: String, Sendable, CaseIterable {
         case label, restriction, identity, superseded
+        /// `OwnerRule` enforces it, in the bases that ask for it.
+        case owner
         case optOut = "opt-out"
         case serviceRecord = "service-record"
         /// A lookup has failed, so it is not known which rules a permitted request has met.
@@ -131,6 +133,7 @@ package enum RecordPolicy {
             switch rule {
             case .label: "\(name) is labelled as restricted"
             case .restriction: "\(name) has details of a restricted patient"
+            case .owner: "\(name) belongs to another organisation"
             case .unchecked: "\(name) could not be checked"
             case .optOut: "The patient of \(name) has opted out of the Summary Care Record"
             case .serviceRecord:

@@ -68,6 +68,7 @@ package struct AuditedView {
     package func profileValidator() throws -> ProfileValidator {
         try Definitions(db).profileValidator(view)
     }
+    package func rules() throws -> BaseRules { try Definitions(db).rules(view) }
     package func customParameters() throws -> [Parameter] { try view.customParameters() }
     package func parameterFaults() throws -> [String] { try view.parameterFaults() }
     package func unindexedParameters() throws -> UnindexedParameters {

@@ -167,6 +167,9 @@ struct BaseReplay: ReplayTarget {
             .object(tree), type: key.type, id: key.id, method: method ?? .put)
         (resource.isEdit, resource.keepsLabels) = (false, false)
         resource.keepDocuments(of: record)
+        resource.terms += record.terms.filter {
+            $0.name == OwnerRule.termName || $0 == BaseRules.term
+        }
         return resource
     }
 

@@ -91,7 +91,9 @@ extension ReplayedTransaction {
 
     fileprivate var changesDefinitions: Bool {
         changes.contains {
-            ResourceKey($0.key).map { SharedDefinitions.types.contains($0.type) } == true
+            ResourceKey($0.key).map {
+                SharedDefinitions.types.contains($0.type) || $0.type == BaseRules.guideType
+            } == true
         }
     }
 }

@@ -23,6 +23,14 @@ package struct Definitions: Sendable {
         return try db.partitioned.definitions.compiled(shared)
     }
 
+    /// The rules that are in force.
+    func rules(_ view: SearchView) throws -> BaseRules {
+        let shared: SharedDefinitions? = try view.partitions?.definitions()
+        return try
+            (shared.map { UniqueParameters($0) } ?? db.settings.caches.uniqueParameters(in: view))
+            .rules()
+    }
+
     func terminology(_ view: SearchView) throws -> Terminology {
         let loaded = try loadedDefinitions(view)
         return Terminology(

@@ -49,6 +49,7 @@ final class Commit: Sendable {
         let uploads = try await documents?.upload(first.resources)
         var unique = UniquenessRule(db: unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
+        var ruleCheck: RuleCheck?
         var failed: (result: Committed, isOwnFault: Bool)?
         return try await db.transact(retries: db.limits.rereadsMax) { [self] () -> Committed? in
             if let failed {
@@ -69,6 +70,17 @@ final class Commit: Sendable {
                 warnings: allowed.warnings)
             if uniqueness.outdatesCriteria { return result }
             uniqueness.protect(&checked)
+            let inForce: BaseRules = try uniqueness.parameters.rules()
+            if !inForce.all.isEmpty || uniqueness.marker != nil {
+                var check: RuleCheck =
+                    ruleCheck
+                    ?? RuleCheck(db: db, validation: Validation(validating), base: base, sent: sent)
+                try await check.apply(inForce, to: &checked)
+                check.complete(&result, wantsWarnings: wantsWarnings)
+                ruleCheck = check
+            } else {
+                ruleCheck = nil
+            }
             if db.settings.checksReferences {
                 try await ReferentialIntegrity(db: unscreened).check(&checked)
             }
@@ -98,8 +110,9 @@ final class Commit: Sendable {
             }
             // The caller searches again. Repeating its old guards would lock their partitions in vain.
             if writes.guards.contains(where: { $0.byPartition.count > 1 }) { return result }
-            let isOutdated = try await unique.isOutdated(
+            var isOutdated = try await unique.isOutdated(
                 uniqueness, after: result.applied.result, of: writes)
+            if !isOutdated, let ruleCheck { isOutdated = try await ruleCheck.isOutdated() }
             let hasOwn = allowed.allCompares.count > writes.allCompares.count
             guard isOutdated || hasOwn || db.settings.checksReferences else { return result }
             failed = (
@@ -152,6 +165,7 @@ final class Commit: Sendable {
         }
         writes = try await ScopeCheck(db: unscreened).authorized(writes)
         let broken = try await db.policy?.check(&writes, in: db) ?? []
+        if writes.changesGuides { try await GuideRule(db: unscreened).admit(&writes) }
         try await LinkRule(db: db).check(&writes, stored: stored)
         try await MergeComparison.check(&writes, stored: stored, in: db)
         try await documents?.resolveMarkers(&writes)

@@ -13,6 +13,14 @@ extension Database {
     package func expunge(_ type: String, _ id: String) async throws(FHIRFailure) -> Int {
         let key = KeptResource.key(type, id)
         let name = String(decoding: key, as: UTF8.self)
+        if type == BaseRules.guideType,
+            try await withView({ try UniqueParameters($0).rules() }).all.contains(where: {
+                $0.guide == id
+            })
+        {
+            throw FHIRFailure(
+                .conflicting, .conflict, "The rules of \(name) are in force. Delete it first")
+        }
         if let audit,
             let denial = await audit.gatekeeper.authorizeExpunge(audit.admission, resource: name)
         {

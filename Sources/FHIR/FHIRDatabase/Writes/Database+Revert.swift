@@ -121,9 +121,8 @@ extension Database {
 
     /// nil for a duplicate.
     private func uniqueness(of step: Reversion) async throws(FHIRFailure) -> Uniqueness? {
-        var checked = step.writes
-        checked.deletions += step.vacating
-        do { return try await UniquenessRule(db: unscreened).check(checked) } catch {
+        let rule = UniquenessRule(db: unscreened, vacating: step.vacating)
+        do { return try await rule.check(step.writes) } catch {
             guard error.code == .duplicate else { throw error }
             return nil
         }

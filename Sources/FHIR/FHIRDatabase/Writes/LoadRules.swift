@@ -118,6 +118,8 @@ package struct LoadRules: Sendable {
             }
             if UniqueParameter.added(by: [resource.tree], to: []).isEmpty { return }
             throw Self.refusal("a unique parameter")
+        case BaseRules.guideType where !BaseRules(askedBy: resource).all.isEmpty:
+            throw Self.refusal("an active ImplementationGuide with rules")
         case let type where PartitionLayout.isInFirst(type): throw Self.refusal("a \(type)")
         default:
             for owner in refused where owner.claims(resource.type, resource.id, resource.tree) {

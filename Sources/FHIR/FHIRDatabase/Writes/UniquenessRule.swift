@@ -51,14 +51,20 @@ struct UniquenessRule: Sendable {
     let db: Database
     /// False reads a partitioned base's parameters from partition 1, in place of the member's copy.
     var usesCopy = true
+    /// As in `Reversion`.
+    var vacating: [Bytes] = []
     let survey = UniqueSurvey()
 
     /// - Throws: `conflicting` for a duplicate.
     func check(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
         let known = try await db.router.uniqueParameters(in: db)
         let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
+        let rules: BaseRules = try known.rules()
+        // A stale rule would refuse the write before its compare could fail.
+        let needsRules: Bool =
+            writes.changesGuides || !known.isLeased && rules.concern(writes)
         guard
-            !definitions.isEmpty || !usesCopy
+            !definitions.isEmpty || !usesCopy || needsRules
                 || known.all.contains(where: { unique in
                     writes.resources.contains { $0.type == unique.type }
                 })
@@ -75,7 +81,7 @@ struct UniquenessRule: Sendable {
         _ writes: WriteSet, adding definitions: [JSONObject], to known: UniqueParameters
     ) async throws(FHIRFailure) -> Uniqueness {
         let inFirst: Revision? =
-            try await known.isLeased && !definitions.isEmpty
+            try await known.isLeased && (!definitions.isEmpty || writes.changesGuides)
             ? db.call(LookupCall(lookups: []), in: PartitionLayout.first).revision : nil
         var (checked, snapshot) = try await ViewRunner(db).run(ViewOptions(isRechecked: true)) {
             view in
@@ -96,12 +102,17 @@ struct UniquenessRule: Sendable {
                     "SearchParameter/\(taken.source) defines '\(taken.code)' of \(taken.type) as unique. Update that resource, or choose another code"
                 )
             }
-            if !added.isEmpty || !definitions.isEmpty && result.parameters.marker != nil {
-                result.marker = result.parameters.markerRecord(after: inFirst ?? view.revision)
+            let rules: BaseRules = try result.parameters.rules()
+            let next: BaseRules = rules.after(writes)
+            if !added.isEmpty || !definitions.isEmpty && result.parameters.marker != nil
+                || next != rules
+            {
+                result.marker = result.parameters.markerRecord(
+                    after: inFirst ?? view.revision, rules: next)
             }
             var check = UniquenessCheck(
                 view, writing: writes.resources.map { ($0.key, $0.tree) },
-                deleting: writes.deletions)
+                deleting: writes.deletions + vacating)
             for (number, unique) in (current + added).enumerated() {
                 guard
                     let duplicate = try check.duplicate(of: unique, isNew: number >= current.count)
@@ -123,7 +134,8 @@ struct UniquenessRule: Sendable {
                 keys throws(FHIRFailure) in
                 try await db.anonymous.withView { view in
                     var check = UniquenessCheck(
-                        view, writing: [], deleting: writes.resources.map(\.key) + writes.deletions)
+                        view, writing: [],
+                        deleting: writes.resources.map(\.key) + writes.deletions + vacating)
                     if let duplicate = try check.duplicate(of: unique, storedAt: keys) {
                         throw failure(duplicate, writes)
                     }

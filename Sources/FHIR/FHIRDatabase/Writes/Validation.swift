@@ -104,6 +104,44 @@ package struct Validation: Sendable {
         return findings
     }
 
+    /// Checks resources against the profiles that the base requires. No flag of a member relaxes that.
+    ///
+    /// - Returns: the warnings, by key.
+    func validate(_ resources: [KeptResource], against rules: BaseRules, base: String)
+        async throws(FHIRFailure) -> [Bytes: Findings]
+    {
+        let bound: [KeptResource] = resources.filter { !rules.profiles(of: $0.type).isEmpty }
+        guard !bound.isEmpty else { return [:] }
+        let budget: ValidationBudget = self.budget
+        let found: [Findings] = try await db.asServer(.writeCheck).withView(base: base) { view in
+            let validator: ProfileValidator = try Definitions(db).profileValidator(view)
+            return try bound.map { resource -> Findings in
+                // A resource that is older than the rule must still be able to get a security label.
+                if resource.isEdit, let stored = try view.resource(resource.key)?.tree,
+                    (stored.members + resource.tree.members).allSatisfy({
+                        $0.name == "meta" || stored[$0.name] == resource.tree[$0.name]
+                    })
+                {
+                    return []
+                }
+                let tree = JSONValue.object(resource.tree)
+                // A profile's checks skip the elements that do not fit R4.
+                let basic: Findings =
+                    db.settings.validation == .strict
+                    ? [] : Self.validator.validate(tree, warnings: false, budget: budget).issues
+                return try basic
+                    + validator.validate(
+                        tree, profiles: rules.profiles(of: resource.type), budget: budget
+                    ).issues
+            }
+        }
+        for (resource, issues) in zip(bound, found) {
+            try reject(
+                resource, issues, byProfile: true, required: rules.profiles(of: resource.type))
+        }
+        return Dictionary(zip(bound.map(\.key), found)) { $1 }
+    }
+
     /// By the index of the resource. Without `wantsWarnings`, it checks only QuestionnaireResponses, and a vital sign
     /// outside a transaction.
     private func impliedIssues(
@@ -154,9 +192,10 @@ package struct Validation: Sendable {
     }
 
     private func reject(
-        _ resource: KeptResource, _ issues: [ValidationIssue], byProfile: Bool = false
+        _ resource: KeptResource, _ issues: [ValidationIssue], byProfile: Bool = false,
+        required: [String] = []
     ) throws(FHIRFailure) {
-        guard db.settings.validation == .strict,
+        guard db.settings.validation == .strict || !required.isEmpty,
             let first = issues.first(where: { $0.severity == .error })
         else { return }
         db.settings.metrics.invalidRejected.add()
@@ -164,6 +203,11 @@ package struct Validation: Sendable {
             first.code == .structure && !byProfile ? .invalidRequest : .brokenRule, .invalid,
             "\(first.location): \(first.message)", expression: first.location)
         failure.issues = issues.filter { $0.severity == .error }
+        failure.issues += required.map {
+            ValidationIssue(
+                .information, .informational, at: resource.type,
+                "This base requires the profile \($0).")
+        }
         throw resource.located(failure)
     }
 

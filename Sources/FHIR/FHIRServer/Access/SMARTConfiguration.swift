@@ -64,7 +64,9 @@ extension FHIRService {
     func smartConfiguration() throws(FHIRFailure) -> FHIRAnswer {
         guard let smart else {
             throw FHIRFailure(
-                404, .notSupported, "This base accepts no SMART tokens: the server has no --fhir-jwks, and no issuer in --fhir-issuers-file names the base")
+                404, .notSupported,
+                "This base accepts no SMART tokens: the server has no --fhir-jwks, and no issuer in --fhir-issuers-file names the base"
+            )
         }
         var answer = FHIRAnswer(status: 200, body: smart.document)
         answer.contentType = "application/json"

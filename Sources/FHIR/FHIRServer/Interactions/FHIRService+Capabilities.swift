@@ -30,6 +30,9 @@ extension FHIRService {
         let stored = try? await db.withAuditedView(linearizable: false) {
             (unindexed: try $0.unindexedParameters(), custom: try $0.customParameters())
         }
+        let rules: BaseRules? = try? await db.withAuditedView(linearizable: false) {
+            try $0.rules()
+        }
         let custom: [Parameter] = stored?.custom ?? []
         let general = Parameter.general.map { code, kind -> JSONValue in
             ["name": .string(code), "type": .string(kind.rawValue)]
@@ -45,7 +48,8 @@ extension FHIRService {
             "resource": .array(
                 ResourceType.all.map { type in
                     resource(
-                        type, general, custom.filter { $0.type == type }, without: stored?.unindexed
+                        type, general, custom.filter { $0.type == type },
+                        without: stored?.unindexed, rules
                     )
                 }),
             "interaction": Self.codes(["transaction", "batch", "search-system", "history-system"]),
@@ -101,7 +105,7 @@ extension FHIRService {
 
     private func resource(
         _ type: String, _ general: [JSONValue], _ custom: [Parameter],
-        without unindexed: UnindexedParameters?
+        without unindexed: UnindexedParameters?, _ rules: BaseRules?
     )
         -> JSONValue
     {
@@ -139,15 +143,24 @@ extension FHIRService {
                 $0.levels != [.system] && $0.types?.contains(type) != false
             },
         ]
-        guard type == "Subscription", var extended = described.object
-        else { return described }
+        var extended: JSONObject = described.object ?? JSONObject()
+        let required: [JSONValue] = (rules?.profiles(of: type) ?? []).map(JSONValue.string)
+        // R4's `profile` has room for one.
+        extended["profile"] = required.first
+        extended["supportedProfile"] = required.isEmpty ? nil : .array(required)
+        if rules?.isOwned(type) == true {
+            extended["documentation"] =
+                "Only the organisation that created a resource can change or delete it."
+        }
+        guard type == "Subscription" else { return .object(extended) }
         let definitions: String = ChangeTopic.guide + "StructureDefinition/"
         let topic: JSONValue = [
             "url": .string(definitions + "capabilitystatement-subscriptiontopic-canonical"),
             "valueCanonical": .string(ChangeTopic.url),
         ]
         extended["extension"] = [topic]
-        extended["supportedProfile"] = [.string(definitions + "backport-subscription")]
+        extended["supportedProfile"] = .array(
+            required + [.string(definitions + "backport-subscription")])
         return .object(extended)
     }
 }

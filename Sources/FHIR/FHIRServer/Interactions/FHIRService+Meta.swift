@@ -83,7 +83,8 @@ extension FHIRService {
             let applied = committed.applied
             return Self.returning(
                 meta: KeptResource.rendered(
-                    resource.tree, version: applied.revision, timestamp: applied.timestamp)["meta"])
+                    committed.resources[0].tree, version: applied.revision,
+                    timestamp: applied.timestamp)["meta"])
         }
     }
 

@@ -24,7 +24,8 @@ struct LookupCall: PartitionCall {
         revision != nil && !lookups.isEmpty
             && lookups.allSatisfy {
                 guard case .record(let key) = $0 else { return false }
-                return SharedDefinitions.types.contains(ResourceKey(key)?.type ?? "")
+                return key == UniqueParameters.markerKey
+                    || SharedDefinitions.types.contains(ResourceKey(key)?.type ?? "")
             }
     }
 

@@ -88,7 +88,8 @@ struct PartitionedWrite: Sendable {
 
 extension WriteSet {
     fileprivate var changesDefinitions: Bool {
-        (resources.map(\.type) + deletions.compactMap { ResourceKey($0)?.type }).contains(
+        if case .put = uniqueFence { return true }
+        return (resources.map(\.type) + deletions.compactMap { ResourceKey($0)?.type }).contains(
             where: SharedDefinitions.types.contains)
     }
 }

@@ -39,6 +39,6 @@ enum UniqueFence: Sendable {
     }
 
     private static func written(_ parts: [Int: WriteSet]) -> [Int] {
-        parts.compactMap { $1.resources.isEmpty ? nil : $0 }
+        parts.compactMap { $1.resources.isEmpty && $1.deletions.isEmpty ? nil : $0 }
     }
 }
