@@ -10,14 +10,13 @@ import Synchronization
 ///
 /// Every API reaches resources through it. It confines the caller to its scopes, applies the record policy, and hides
 /// how the base is partitioned. The invariants of writes are stated at `Commit`, those of pages at `SearchPager`, and
-/// those of a base's division at `PartitionRouter` and `PartitionLayout`.
+/// those of a base's division in `Database+Routing.swift` and at `PartitionLayout`.
 package struct Database: Sendable {
     /// A request copies its database many times, and the settings hold many references.
     private final class Base: Sendable {
         let records: any RecordService
         let settings: DatabaseSettings
         let newID: @Sendable () -> String
-        let router: any PartitionRouter
         let services: BaseServices
         let moment: SharedMoment?
         let memberBases = Mutex<(origins: [String], former: String?, urls: [String])>(([], nil, []))
@@ -28,7 +27,6 @@ package struct Database: Sendable {
         ) {
             self.moment = moment
             (self.records, self.settings, self.newID) = (records, settings, newID)
-            router = settings.partitioned ?? SinglePartition.shared
             services = settings.services
         }
     }
@@ -85,8 +83,6 @@ package struct Database: Sendable {
 
     package var clusterLevel: ClusterLevel { base.records.status.clusterLevel }
     package var newID: @Sendable () -> String { base.newID }
-
-    var router: any PartitionRouter { base.router }
 
     /// The replica that the database was made with: a plain base's only partition, or the one of a background task.
     package var replica: Partition {
@@ -219,7 +215,7 @@ package struct Database: Sendable {
     package func transact<Value>(retries: Int? = nil, _ attempt: () async throws -> Value?)
         async throws(FHIRFailure) -> Value
     {
-        if let queue = router.criteriaQueue, CriteriaQueue.Ticket.current == nil {
+        if let queue = settings.partitioned?.criteria, CriteriaQueue.Ticket.current == nil {
             do {
                 return try await queue.withTicket { try await transact(retries: retries, attempt) }
             } catch { throw FHIRFailure(wrapping: error) }

@@ -44,9 +44,7 @@ package struct FHIRBase: Sendable {
             }
         } catch {
             // The target of a move has served nobody yet.
-            if db.router.refusesClosedReads,
-                error.cause == .closed
-            {
+            if !db.hasWholeViews, error.cause == .closed {
                 return AuditedPerson()
             }
             person = try await db.withView {

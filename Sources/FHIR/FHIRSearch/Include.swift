@@ -56,6 +56,7 @@ extension SearchView {
 
     /// The resources that the includes add to a page's matches, each once.
     func included(for matches: [Resource], _ includes: [Include]) throws -> [Resource] {
+        guard !includes.isEmpty else { return [] }
         var seen = Set(matches.map(\.position))
         var (added, bytes) = ([Resource](), 0)
         var (frontier, applicable) = (matches, includes)

@@ -1,6 +1,7 @@
 import FHIRSearch
 import Primitives
 import RecordModel
+import RecordStore
 import Testing
 
 @testable import FHIRDatabase
@@ -10,35 +11,49 @@ import Testing
     private static let after = Search.Cursor.after(
         VersionPosition(revision: Revision(8), subRevision: 2))
 
-    private func opened(_ text: String, _ binding: PageToken.Binding) throws -> PagePosition? {
-        guard case .snapshot(let position) = try PageToken(text, binding).position else {
-            return nil
-        }
-        return position
-    }
+    private static let search = PageToken.Request(
+        path: "/Patient", items: [QueryItem(name: "gender", value: "male")])
 
-    @Test func aTokenOfOnePartitionKeepsItsBytes() throws {
-        let cases: [(text: String, cursors: [Int: Search.Cursor], offset: Int?)] = [
+    @Test func aTokenOfAPlainBaseKeepsItsBytesAtLevelFive() throws {
+        let revisions: [Int: Revision] = [1: Revision(9)]
+        let cases: [(String, PageToken.Request, PagePosition)] = [
             (
-                "AwcAAAAJAAAAAAAAAAUAAAAAAAAAAwAAAP__________CAAAAAAAAAACAAAABZqAOQ",
-                [1: Self.after], nil
+                "BPG2gXAJAAAAAAAAAAUAAAAAAAAAQE5a_v__________FAAAAOg1nxg", Self.search,
+                PagePosition(revisions: revisions, offset: 20, now: 5)
             ),
-            ("BAcAAAAJAAAAAAAAAAUAAAAAAAAAAwAAAP__________FAAAAFh5i6M", [:], 20),
             (
-                "BgcAAAAJAAAAAAAAAAUAAAAAAAAAAwAAAP__________CAAAAAAAAAACAAAAFAAAAN6Dx5Q",
-                [1: Self.after], 20
+                "BvG2gXAJAAAAAAAAAAUAAAAAAAAAQE5a_v__________CAAAAAAAAAACAAAAFAAAAKMTDMk",
+                Self.search,
+                PagePosition(revisions: revisions, cursors: [1: Self.after], offset: 20, now: 5)
+            ),
+            (
+                "A1EK9fIJAAAAAAAAAAAAAAAAAAAAAAAAAP__________CAAAAAAAAAACAAAAa_HcUg",
+                .init(path: "Patient"), PagePosition(revisions: revisions, cursors: [1: Self.after])
+            ),
+            (
+                "AnP7rEIIAAAAAAAAAG8g9dw", .init(path: "Patient/a"),
+                PagePosition(cursors: [1: .after(.first(of: Revision(8)))])
             ),
         ]
-        for (text, cursors, offset) in cases {
-            let position = try #require(try opened(text, .checksum(7)))
-            #expect(position.revisions == [1: Revision(9)])
-            #expect(position.cursors == cursors)
-            #expect(position.offset == offset)
-            #expect(position.now == 5)
-            #expect(position.query == 3)
-            #expect(position.token(.checksum(7)) == text)
-            #expect(throws: FHIRFailure.self) { try PageToken(text, .checksum(8)) }
-            #expect(throws: FHIRFailure.self) { try PageToken(text, .digest("7")) }
+        for (text, request, expected) in cases {
+            let bytes = try #require(Base64.url.decode(text.utf8))
+            let position = try PageToken.earlierPosition(in: bytes, request)
+            #expect(position.revisions == expected.revisions)
+            #expect(position.cursors == expected.cursors)
+            #expect(position.offset == expected.offset)
+            #expect(position.now == expected.now)
+            #expect(PageToken.earlierBytes(of: expected, request) == bytes)
+            for other in [
+                PageToken.Request(path: "/Group", items: request.items),
+                .init(path: request.path, items: [QueryItem(name: "gender", value: "other")]),
+            ] {
+                #expect(throws: FHIRFailure.self) {
+                    try PageToken.earlierPosition(in: bytes, other)
+                }
+            }
+            #expect(throws: FHIRFailure.self) {
+                try PageToken.position(in: bytes, request, incarnation: 0)
+            }
         }
     }
 
@@ -47,18 +62,19 @@ import Testing
         // The revisions, the cursors, the offset, the time and an absent total; then the moments.
         var body: Bytes = [2, 1, 9, 3, 11, 1, 3, 1, 8, 2, 20, 5, 0]
         if hasMoments { body += [1, 3, 4, 1, 6] }
-        let request = "7 /Patient?"
-        let text = Base64.url.encode(ContinuationToken.seal(body, for: Bytes(request.utf8)))
-        let position = try #require(try opened(text, .digest(request)))
+        let bytes = ContinuationToken.seal(body, for: Bytes("7 /Patient?gender=male".utf8))
+        let position = try PageToken.position(in: bytes, Self.search, incarnation: 7)
         #expect(position.revisions == [1: Revision(9), 3: Revision(11)])
         #expect(position.cursors == [3: Self.after])
         #expect(position.offset == 20)
         #expect(position.now == 5)
         #expect(position.moments?[3] == (hasMoments ? 4 : nil))
         #expect(position.moments?[1] == (hasMoments ? 6 : nil))
-        #expect(position.token(.digest(request)) == text)
-        #expect(throws: FHIRFailure.self) { try PageToken(text, .digest("8 /Patient?")) }
-        #expect(throws: FHIRFailure.self) { try PageToken(text, .checksum(7)) }
+        #expect(PageToken.bytes(of: position, Self.search, incarnation: 7) == bytes)
+        #expect(throws: FHIRFailure.self) {
+            try PageToken.position(in: bytes, Self.search, incarnation: 8)
+        }
+        #expect(throws: FHIRFailure.self) { try PageToken.earlierPosition(in: bytes, Self.search) }
     }
 
     @Test func linksMoveByThePage() throws {

@@ -1,6 +1,7 @@
 import HTTPTypes
 import JSON
 import Primitives
+import RecordModel
 import Testing
 
 /// A paging link can reach a caller with other scopes, so it says nothing about the total.
@@ -42,7 +43,10 @@ import Testing
             let uncounted = try await token("Observation?_count=1")
             #expect(counted == uncounted)
 
-            var bytes = Array(try #require(Base64.url.decode(counted.utf8)).dropLast(4))
+            admin.setClusterLevel(.five)
+            let earlier = try await token(query)
+            admin.setClusterLevel(.six)
+            var bytes = Array(try #require(Base64.url.decode(earlier.utf8)).dropLast(4))
             var (total, checksum) = (ByteWriter(), ByteWriter())
             total.write(Int64(5))
             bytes.replaceSubrange(25..<33, with: total.bytes)

@@ -45,14 +45,18 @@ import Testing
         }
     }
 
-    @Test func theDatabaseLeavesPartitionsToItsRouter() throws {
-        let routing = ["/Database.swift", "/Database+Partitions.swift", "/ViewRunner.swift"]
+    @Test func fewFilesOfTheDatabaseAskHowABaseIsStored() throws {
+        let routing = [
+            "/Database.swift", "/Database+Partitions.swift", "/Database+Routing.swift",
+            "/ViewRunner.swift",
+        ]
         for file in try repository.swiftFiles(ofTarget: "FHIRDatabase")
         where !routing.contains(where: file.path.hasSuffix)
             && !file.path.hasSuffix("Settings.swift")
         {
             #expect(
-                !file.text.contains("settings.partitioned"), "\(file.path): use PartitionRouter")
+                !file.text.contains("settings.partitioned"),
+                "\(file.path): use Database+Routing.swift")
         }
     }
 

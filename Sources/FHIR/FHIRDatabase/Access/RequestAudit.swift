@@ -169,7 +169,7 @@ package final class RequestAudit: Sendable {
 
     /// Adds the versions and subjects of resources that a partition has exported, one on each line.
     func noteExported(_ keys: [Bytes], lines: Bytes, omission: String?) {
-        guard admission.auditsReads else { return }
+        guard admission.auditsReads, !keys.isEmpty || omission != nil else { return }
         if let omission { state.withLock { $0.read.omission = omission } }
         for (key, line) in zip(keys, lines.split(separator: 0x0A)) {
             guard let tree = (try? JSONParser.parse(line))?.object else { continue }

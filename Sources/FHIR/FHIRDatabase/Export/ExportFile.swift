@@ -1,70 +1,17 @@
 import FHIRSearch
 import Primitives
 import RecordModel
-import RecordStore
 
-/// One file of an export, during its download.
-package protocol ExportFile: Sendable {
-    var isFinished: Bool { get }
-    /// Where a later download can continue; nil if it cannot continue here.
-    var checkpoint: String? { get }
-    /// The next lines, which are noted for the audit log. There may be none although the file has not ended.
-    mutating func read(_ db: Database) async throws(FHIRFailure) -> Bytes
-}
-
-/// This node has seen the job, and so its revision: reads need no quorum.
-struct PlainExportFile: ExportFile {
-    private var cursor: ExportCursor
-
-    var isFinished: Bool { cursor.isFinished }
-    var checkpoint: String? { cursor.checkpoint }
-
-    init(_ file: String, of job: ExportJob, after checkpoint: String?, _ db: Database)
-        async throws
-    {
-        cursor = try await db.replica.withView(
-            base: job.base, at: job.revision, linearizable: false
-        ) {
-            view in
-            var cursor = ExportCursor(try ExportSelection(job, db, in: view), file: file)
-            if let checkpoint { try cursor.resume(at: checkpoint, view.reader) }
-            return cursor
-        }
-    }
-
-    mutating func read(_ db: Database) async throws(FHIRFailure) -> Bytes {
-        let job = cursor.selection.job
-        let (next, lines, patients) = try await db.replica.withView(
-            base: job.base, at: job.revision, linearizable: false
-        ) { [cursor] view in
-            guard try !view.reader.keys(in: .key(job.key), limit: 1).isEmpty else {
-                throw ExportJob.unknown
-            }
-            var (cursor, patients) = (cursor, [Set<String>]())
-            let lines = try cursor.read(
-                view, workMax: db.limits.exportChunkWorkMax,
-                bytesMax: Exports.chunkBytesMax
-            ) { key, content in
-                db.audit?.noteRead(key, content)
-                patients.append(content.map(Database.patients(of:)) ?? [])
-            }
-            return (cursor, lines, patients)
-        }
-        let tagged: Bytes = await db.tagging(lines: lines, of: patients)
-        cursor = next
-        return tagged
-    }
-}
-
-/// The lines of one partition after another.
-struct PartitionedExportFile: ExportFile {
+/// One file of an export, during its download: the lines of one partition after another.
+package struct ExportFile: Sendable {
     private var call: ExportChunkCall
     private var partitions: Range<Int>
-    /// Records in several partitions may share a resource. nil for a file that does not walk records.
+    /// Records in several partitions may share a resource. nil if no line can be repeated.
     private var written: Set<Bytes>?
-    private(set) var checkpoint: String?
+    /// Where a later download can continue; nil if it cannot continue here.
+    package private(set) var checkpoint: String?
 
-    var isFinished: Bool { partitions.isEmpty }
+    package var isFinished: Bool { partitions.isEmpty }
 
     private var identity: Bytes { Bytes("\(call.id) \(call.file)".utf8) }
 
@@ -73,7 +20,9 @@ struct PartitionedExportFile: ExportFile {
         call = ExportChunkCall(
             id: job.id, file: file, namesPatients: db.audit?.admission.auditsReads == true)
         partitions = Range(db.layout.all)
-        if RecordTypes.isLinked(file),
+        if db.hasWholeViews {
+            call.job = job
+        } else if RecordTypes.isLinked(file),
             job.group != nil || job.items.contains(where: { $0.name == "patient" })
         {
             written = []
@@ -82,7 +31,8 @@ struct PartitionedExportFile: ExportFile {
         let place = Base64.url.decode(after.utf8).flatMap {
             ContinuationToken.open($0, for: identity)
         }
-        let parts = String(decoding: place ?? [], as: UTF8.self).split(
+        let text: String? = place.map { String(decoding: $0, as: UTF8.self) }
+        let parts = (text ?? Self.place(ofEarlier: after, db)).split(
             separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 2, let first = Int(parts[0]), partitions.contains(first) else {
             throw FHIRFailure(.invalidRequest, .value, "_after is not a checkpoint of this file")
@@ -92,22 +42,16 @@ struct PartitionedExportFile: ExportFile {
         )
     }
 
-    mutating func read(_ db: Database) async throws(FHIRFailure) -> Bytes {
+    /// The next lines, which are noted for the audit log. There may be none although the file has not ended.
+    package mutating func read(_ db: Database) async throws(FHIRFailure) -> Bytes {
         let reply = try await db.call(call, in: partitions.lowerBound)
         db.audit?.note(patients: reply.patients, resources: reply.keys)
         db.audit?.noteExported(reply.keys, lines: reply.lines, omission: reply.omission)
-        (call.place, call.checkpoint) = (reply.place, nil)
+        (call.place, call.cursor, call.checkpoint) = (reply.place, reply.cursor, nil)
         if reply.place == nil { partitions.removeFirst() }
         guard written != nil else {
             let within: String? = reply.place == nil ? "" : reply.checkpoint
-            checkpoint =
-                isFinished
-                ? nil
-                : within.map {
-                    Base64.url.encode(
-                        ContinuationToken.seal(
-                            Bytes("\(partitions.lowerBound).\($0)".utf8), for: identity))
-                }
+            checkpoint = isFinished ? nil : within.map { sealed($0, db) }
             return reply.lines
         }
         let newline = UInt8(ascii: "\n")
@@ -115,5 +59,12 @@ struct PartitionedExportFile: ExportFile {
             (key, line) -> Bytes in
             written?.insert(key).inserted == true ? Bytes(line) + [newline] : []
         }
+    }
+
+    private func sealed(_ within: String, _ db: Database) -> String {
+        Self.earlierCheckpoint(within, db)
+            ?? Base64.url.encode(
+                ContinuationToken.seal(
+                    Bytes("\(partitions.lowerBound).\(within)".utf8), for: identity))
     }
 }

@@ -33,7 +33,7 @@ package struct Exports: Sendable {
             items: items,
             revision: revisions[0], time: time,
             owner: db.access.grant.isUnrestricted ? nil : db.access.owner)
-        db.router.addCut(revisions, to: &job)
+        if db.readsAtMoments { (job.revisions, job.isAtMoment) = (revisions, true) }
         job.usesPeriods = group != nil
         var (members, merged): (GroupMembers?, String?) = (nil, nil)
         if listed != nil || group != nil {
@@ -98,10 +98,10 @@ package struct Exports: Sendable {
         return (reply.job, UInt64(reply.expiry))
     }
 
-    package func open(_ file: String, of job: ExportJob, after checkpoint: String?) async throws
-        -> any ExportFile
+    package func open(_ file: String, of job: ExportJob, after checkpoint: String?) throws
+        -> ExportFile
     {
-        try await db.router.open(file, of: job, after: checkpoint, in: db)
+        try ExportFile(file, of: job, after: checkpoint, db)
     }
 
     /// - Returns: a warning for the client.

@@ -55,7 +55,7 @@ extension Database {
             let some: [String] = Array(names[start...].prefix(Self.markedPatientsMax))
             // The caller's read has just brought a plain base's replica up to date.
             let options = ViewOptions(
-                isLinearizable: !router.hasWholeViews, isBrief: names.count == 1)
+                isLinearizable: !hasWholeViews, isBrief: names.count == 1)
             do throws(FHIRFailure) {
                 let found = try await ViewRunner(anonymous).run(options) { view in
                     try some.map { try view.notices(on: [$0], withInvalidation: withInvalidation) }

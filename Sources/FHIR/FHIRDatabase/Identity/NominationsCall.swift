@@ -12,7 +12,7 @@ struct NominationsCall: PartitionCall {
 
     func run(on partition: Partition) async throws -> Nominations {
         let db = partition.db
-        if !db.router.hasWholeViews, !isPart {
+        if !db.hasWholeViews, !isPart {
             let cursors = Nominations.cursors(in: cursor, count: db.layout.count)
             let calls = cursors.map {
                 NominationsCall(pharmacy: pharmacy, cursor: $0, isPart: true)

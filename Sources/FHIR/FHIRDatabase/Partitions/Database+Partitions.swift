@@ -5,10 +5,8 @@ import RecordModel
 extension Database {
     private static let concurrentCallsMax = 32
 
-    var layout: PartitionLayout { router.layout }
-
     /// Whether a view leaves the calling task's thread free.
-    package var runsViewsOnReadThreads: Bool { router.hasWholeViews }
+    package var runsViewsOnReadThreads: Bool { hasWholeViews }
 
     /// Throws in a plain base.
     package var partitioned: PartitionedBase {
@@ -103,7 +101,7 @@ extension Database {
 
     func outlastDefinitionLeases() async {
         // Cancellation means that nobody waits for the response.
-        try? await Task.sleep(for: router.definitionLease?.lease ?? .zero)
+        try? await Task.sleep(for: definitionLease?.lease ?? .zero)
     }
 
     /// Applies transactions that precede a request's own, so an unknown outcome is harmless.
@@ -118,10 +116,5 @@ extension Database {
             throw error.kind == .outcomeUnknown
                 ? FHIRFailure(.unavailable(reason: "a partition did not respond in time")) : error
         }
-    }
-
-    /// Writes the server's own records, which the first partition holds.
-    package func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
-        try await router.execute(txn, in: self)
     }
 }

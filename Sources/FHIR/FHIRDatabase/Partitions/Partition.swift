@@ -10,7 +10,7 @@ import Synchronization
 
 /// This member's replica of one partition, for one caller. A plain base is its own only partition.
 package struct Partition: Sendable {
-    package let db: Database
+    package internal(set) var db: Database
     package let number: Int
     package let records: any RecordService
     package let caches: FHIRCaches
@@ -20,7 +20,7 @@ package struct Partition: Sendable {
     /// The first partition also has the records that belong to no patient.
     package var isFirst: Bool { number == PartitionLayout.first }
 
-    package var isWholeBase: Bool { db.router.shownNumber(of: number) == nil }
+    package var isWholeBase: Bool { db.hasWholeViews }
 
     /// Changes with each restore or move. nil before the first.
     package static func epoch(of reader: RecordReader) -> Bytes? {
@@ -29,7 +29,7 @@ package struct Partition: Sendable {
 
     /// Starts a message about it. It is empty for a plain base.
     package var messagePrefix: String {
-        db.router.shownNumber(of: number).map { "Partition \($0): " } ?? ""
+        isWholeBase ? "" : "Partition \(number): "
     }
 
     /// As `Database.withView`, with this replica as the view's reader.
@@ -69,7 +69,7 @@ package struct Partition: Sendable {
         _ body: @escaping @Sendable (RecordReader) throws -> Int
     ) async throws(FHIRFailure) {
         let mustServe =
-            linearizable && !whileClosed && (db.router.refusesClosedReads || db.settings.isCalled)
+            linearizable && !whileClosed && (!isWholeBase || db.settings.isCalled)
         let attempt: BriefRead = { reader throws(RecordReadFailure) in
             if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
             do {
@@ -131,7 +131,7 @@ package struct Partition: Sendable {
     ) async throws(FHIRFailure) -> Result {
         if caches.awaitsIndex.load(ordering: .relaxed) { try await awaitFirstIndex() }
         var guards = given
-        if !guards.isEmpty, !db.router.hasWholeViews {
+        if !guards.isEmpty, !db.hasWholeViews {
             guards = try await withReader(linearizable: false) {
                 let view = try caches.makeView(
                     $0, policy: .server(.indexing), at: nil, limits: db.limits.search,

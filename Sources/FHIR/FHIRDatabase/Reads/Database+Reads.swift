@@ -15,8 +15,7 @@ extension Database {
         let key = KeptResource.key(type, id)
         let policy = policy
         if !isConfined(permissions, type), policy?.guards(type) != true,
-            let record = try await router.record(
-                key, at: PartitionSnapshot(), unlessHolding: true, in: self),
+            let record = try await record(key, unlessHolding: true),
             policy?.mayWithhold(record) != true
         {
             return SealedRecord(await tagged(record, metHolds: false), for: self)
@@ -133,20 +132,6 @@ extension Database {
                 version: version.modRevision)
         }
         return record
-    }
-
-    // These two disregard the scopes and the policy.
-
-    func record(_ key: Bytes, at snapshot: PartitionSnapshot = PartitionSnapshot())
-        async throws(FHIRFailure) -> Record?
-    {
-        try await router.record(key, at: snapshot, unlessHolding: false, in: self)
-    }
-
-    package func lastVersion(of key: Bytes, before: Revision? = nil) async throws(FHIRFailure)
-        -> RecordVersion?
-    {
-        try await router.lastVersion(of: key, before: before, in: self)
     }
 }
 

@@ -62,106 +62,43 @@ package struct History: Sendable {
         _ type: String?, _ id: String?, query: [QueryItem], count: Int, token: String?
     ) async throws(FHIRFailure) -> HistoryPage {
         if token == nil { try await db.refuseUndoneTimes(in: query) }
-        let path = [type, id].compactMap(\.self).joined(separator: "/")
+        let path: String = [type, id].compactMap(\.self).joined(separator: "/")
+        let request = PageToken.Request(path: path)
+        let start: PagePosition =
+            if let token { try PagePosition(token: token, of: request, in: db) } else {
+                PagePosition()
+            }
         let call = HistoryCall(
-            type: type, id: id, query: query, count: count, bytesMax: db.limits.pageBytesMax)
-        let page: HistoryPage = try await db.router.page(call, path: path, token: token, of: self)
-        for version in page.versions where ResourceKey(version.key) != nil {
+            type: type, id: id, query: query, count: count, bytesMax: db.limits.pageBytesMax,
+            shown: db.hasWholeViews ? start.revisions[PartitionLayout.first] : nil)
+        let found: Gathered<HistoryCall.Reply>
+        if token != nil || !db.readsAtMoments {
+            found = try await db.gather(call, from: start, at: start.snapshot)
+        } else if let type, let id {
+            let own: Int = try await db.partition(of: KeptResource.key(type, id))
+            db.sharedMoment?.noteReadBeyondViews()
+            found = try await db.gather(
+                call, at: db.sharedMoment?.snapshot ?? PartitionSnapshot(), lead: own)
+        } else {
+            let keys: KeyRange = type.map { .prefix(Bytes("\($0)/".utf8)) } ?? .everything
+            found = try await db.atOneMoment(needsAll: true, reading: Footprint(keys)) { snapshot in
+                let found = try await db.gather(call, at: snapshot)
+                return (found, snapshot)
+            }.value
+        }
+        var next: PagePosition? = PagePosition(
+            revisions: found.snapshot.revisions, moments: found.snapshot.moments
+        ).advanced(by: 0, to: found.cursors)
+        if db.hasWholeViews, id == nil {
+            next?.revisions = [PartitionLayout.first: found.reply.revision]
+        }
+        let versions: [RecordVersion] = found.reply.page.items.map(\.value)
+        for version in versions where ResourceKey(version.key) != nil {
             db.audit?.noteRead(version)
         }
-        return page
-    }
-
-    func pageFromReplica(_ asked: HistoryCall, _ path: String, token: String?)
-        async throws(FHIRFailure) -> HistoryPage
-    {
-        let binding = PageToken.Binding.checksum(ofPath: path)
-        var call = asked
-        switch try token.map({ token throws(FHIRFailure) in
-            try PageToken(token, binding).position
-        }) {
-        case nil: break
-        case .history(let revision) where call.id != nil && revision > .none:
-            call.before = .first(of: revision)
-        case .snapshot(let position):
-            guard case .after(let last) = position.onlyCursor else { throw PageToken.failure }
-            (call.before, call.shown) = (last, position.revisions[PartitionLayout.first])
-        default: throw PageToken.failure
-        }
-        let reply = try await call.run(on: db.replica)
-        var next: String?
-        if case .after(let last) = reply.page.next {
-            let position: PageToken.Position =
-                call.id == nil
-                ? .snapshot(
-                    PagePosition(
-                        revisions: [PartitionLayout.first: reply.revision],
-                        cursors: [PartitionLayout.first: .after(last)]))
-                : .history(before: last.revision)
-            next = PageToken(binding: binding, position: position).text
-        }
-        return (reply.page.items.map(\.value), reply.total, next, reply.hasWithheld)
-    }
-
-    /// Merges the partitions' histories by timestamp.
-    func pageFromPartitions(_ asked: HistoryCall, _ path: String, token: String?)
-        async throws(FHIRFailure) -> HistoryPage
-    {
-        let binding = PageToken.Binding.digest("\(db.router.incarnation) \(path)/_history")
-        if let token {
-            let opened = try PagePosition(token: token, binding, in: db)
-            return try await mergedPage(asked, binding, from: opened.cursors, at: opened.snapshot)
-        }
-        if let type = asked.type, let id = asked.id {
-            let own = try await db.partition(of: KeptResource.key(type, id))
-            db.sharedMoment?.noteReadBeyondViews()
-            return try await mergedPage(
-                asked, binding, from: [own: .offset(0)],
-                at: db.sharedMoment?.snapshot ?? PartitionSnapshot())
-        }
-        let all: [Int: Search.Cursor] = Dictionary(
-            uniqueKeysWithValues: db.layout.all.map { ($0, .offset(0)) })
-        let keys: KeyRange = asked.type.map { .prefix(Bytes("\($0)/".utf8)) } ?? .everything
-        return try await db.atOneMoment(needsAll: true, reading: Footprint(keys)) { snapshot in
-            let page = try await mergedPage(asked, binding, from: all, at: snapshot)
-            return (page, snapshot)
-        }.value
-    }
-
-    private func mergedPage(
-        _ asked: HistoryCall, _ binding: PageToken.Binding, from cursors: [Int: Search.Cursor],
-        at start: PartitionSnapshot
-    ) async throws(FHIRFailure) -> HistoryPage {
-        var (wanted, snapshot) = (cursors, start)
-        var (merged, total, end) = (
-            MergedPage<RecordVersion>(skipping: 0, count: asked.count, bytesMax: asked.bytesMax), 0,
-            db.searchEnd
-        )
-        var hasWithheld = false
-        repeat {
-            let calls: [Int: HistoryCall] = wanted.mapValues { cursor in
-                var one = asked
-                if case .after(let position) = cursor { one.before = position }
-                (one.count, one.bytesMax) = merged.share(among: wanted.count)
-                return one
-            }
-            for (partition, reply) in try await db.callForPage(calls, at: snapshot) {
-                var cursor = wanted[partition] ?? .offset(0)
-                if snapshot.moments != nil {
-                    snapshot.revisions[partition] = reply.revision
-                } else if cursor == .offset(0) {
-                    cursor = .after(.first(of: reply.revision.next))
-                }
-                merged.add(reply.page, of: partition, from: cursor)
-                total += reply.total
-                hasWithheld = hasWithheld || reply.hasWithheld
-            }
-            wanted = merged.advance()
-        } while !wanted.isEmpty && ContinuousClock.now < end
-        let next = PagePosition(
-            revisions: snapshot.revisions, cursors: merged.cursors, moments: snapshot.moments)
         return (
-            merged.values, total, next.cursors.isEmpty ? nil : next.token(binding), hasWithheld
+            versions, count == 0 ? found.reply.total : versions.count,
+            next?.token(of: request, in: db), found.reply.hasWithheld
         )
     }
 

@@ -15,9 +15,8 @@ struct ProbeCall: PartitionCall {
             let states: [KeyProbe.State] = try probes.map { probe in
                 var state = try probe.state(in: reader, attacks)
                 state.partition = partition.number
-                if !state.hasVersions {
-                    state.elsewhere = try partition.db.router.claimedPartitions(
-                        of: probe.key, reader)
+                if !state.hasVersions, !partition.isWholeBase {
+                    state.elsewhere = try Lookup.holders(of: probe.key, reader, partition.db.layout)
                 }
                 return state
             }

@@ -103,7 +103,7 @@ enum ReviewCall: PartitionCall {
         let asked = try SearchsetRequest(
             Everything.target(named: names), items, base: db.settings.baseURL ?? "", db.limits)
         // `Database.search` would refuse a time that a restore has undone.
-        let found: SearchsetPage = try await db.router.page(asked, by: Searcher(db: db))
+        let found: SearchsetPage = try await SearchPager.page(asked, in: db)
         var reply = Reply(next: found.next)
         for match in found.matches {
             if match.key.type == "Patient", let since = pending.since,

@@ -46,7 +46,7 @@ package struct FHIRIndexer: Sendable {
     /// Until the task is cancelled.
     package func run() async {
         let (db, records) = (partition.db, partition.records)
-        let lease = db.router.definitionLease
+        let lease = db.definitionLease
         let metrics: DatabaseMetrics = db.settings.metrics
         var held = 0 { didSet { metrics.groupsWithHolds.add(held - oldValue) } }
         var reviewed = 0 { didSet { metrics.groupsWithReviews.add(reviewed - oldValue) } }

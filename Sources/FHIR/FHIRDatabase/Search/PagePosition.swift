@@ -11,10 +11,8 @@ struct PagePosition: Sendable {
     var cursors: [Int: Search.Cursor] = [:]
     /// The number of results before the page; nil in a history.
     var offset: Int?
-    /// The time of the first page, for the prefix `ap`, in microseconds since 1970.
+    /// The time of the first page, for the prefix `ap`, in microseconds since 1970. 0 takes that of the view.
     var now = 0
-    /// CRC-32C of the parameters that select the resources. Only a token with a checksum carries it.
-    var query: UInt32 = 0
     var moments: PartitionSnapshot.Moments?
 
     var snapshot: PartitionSnapshot {
@@ -23,6 +21,9 @@ struct PagePosition: Sendable {
 
     /// Where a base of one partition continues.
     var onlyCursor: Search.Cursor { cursors[PartitionLayout.first] ?? .offset(offset ?? 0) }
+
+    /// The results to pass over before the page.
+    var skipped: Int { cursors.isEmpty ? offset ?? 0 : 0 }
 
     /// The position of the next page; nil if no partition has more results.
     func advanced(by results: Int, to cursors: [Int: Search.Cursor]) -> PagePosition? {
@@ -40,18 +41,35 @@ struct PagePosition: Sendable {
         return previous
     }
 
-    func token(_ binding: PageToken.Binding) -> String {
-        PageToken(binding: binding, position: .snapshot(self)).text
+    func token(of request: PageToken.Request, in db: Database) -> String {
+        let isEarlier: Bool = db.hasWholeViews && db.clusterLevel < .six
+        return Base64.url.encode(
+            isEarlier
+                ? PageToken.earlierBytes(of: self, request)
+                : PageToken.bytes(of: self, request, incarnation: db.incarnation))
     }
 }
 
 extension PagePosition {
-    /// - Throws: `invalidRequest` unless the token is of this request, and names only partitions of this base.
-    init(token: String, _ binding: PageToken.Binding, in db: Database) throws(FHIRFailure) {
-        guard case .snapshot(let position) = try PageToken(token, binding).position,
-            position.cursors.keys.allSatisfy(db.layout.all.contains),
-            position.moments == nil || db.readsAtMoments
+    /// - Throws: unless the token is of this request, and names only what this base can have.
+    init(token: String, of request: PageToken.Request, in db: Database) throws(FHIRFailure) {
+        let bytes: Bytes = Base64.url.decode(token.utf8) ?? []
+        var found: PagePosition? = try? PageToken.position(
+            in: bytes, request, incarnation: db.incarnation)
+        if found == nil, db.hasWholeViews {
+            found = try? PageToken.earlierPosition(in: bytes, request)
+        }
+        guard let found, found.cursors.keys.allSatisfy(db.layout.all.contains),
+            [found.offset ?? 0, found.now].allSatisfy((0..<1 << 60).contains),
+            found.revisions.values.allSatisfy({ $0 > .none }),
+            db.readsAtMoments || found.isOfOneRevision
         else { throw PageToken.failure }
-        self = position
+        self = found
+    }
+
+    private var isOfOneRevision: Bool {
+        guard case .after(let last) = onlyCursor else { return moments == nil }
+        return moments == nil && last.revision >= .none
+            && last.revision <= revisions[PartitionLayout.first] ?? last.revision
     }
 }

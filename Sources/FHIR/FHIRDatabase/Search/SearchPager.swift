@@ -1,34 +1,130 @@
 import FHIRSearch
+import RecordModel
+import Threading
 
-/// Decides the total and the links of one page of a search, for any number of partitions.
+/// Finds one page of a search, with its total and links. A `SearchCall` finds the matches: in the view that shows the
+/// page if that has the whole base, and otherwise in each partition beforehand.
 ///
 /// Invariants:
 /// 1. A page has at most `_count` matches, and none if the request only counts.
 /// 2. The links name the revisions of the page, so all pages show the same state.
 /// 3. No link carries the total, because a link can reach a caller who may see fewer resources.
-struct SearchPager {
-    private let asked: SearchsetRequest
-    private let db: Database
-    private let isCountOnly: Bool
+struct SearchPager: Sendable {
+    let asked: SearchsetRequest
+    let db: Database
+    let start: PagePosition
+    let call: SearchCall
+    private let includes: [QueryItem]
     /// The total that an earlier page of this search has counted.
-    let knownTotal: Int?
+    private let knownTotal: Int?
+    /// Whether the matches must be counted, unless this page has them all.
+    let wantsCount: Bool
 
-    /// - Parameter start: where the requested page starts.
-    init(
-        _ asked: SearchsetRequest, from start: PagePosition, isCountOnly: Bool,
-        ignoring ignored: Set<QueryItem> = [], in db: Database
-    ) {
-        (self.asked, self.db, self.isCountOnly) = (asked, db, isCountOnly)
-        knownTotal =
-            asked.paging.token == nil
-            ? nil
-            : db.settings.caches.totals.total(
-                for: CountedTotals.Key(db.access, asked, ignoring: ignored, at: start))
+    static func page(_ asked: SearchsetRequest, in db: Database) async throws(FHIRFailure)
+        -> SearchsetPage
+    {
+        try asked.checkTotal()
+        let probe: WithheldProbe? = try WithheldProbe(asked, in: db)
+        let position: PagePosition? = try await position(of: asked, in: db)
+        guard db.hasWholeViews else {
+            guard let position else { return try await firstMergedPage(asked, probe, in: db) }
+            return try await SearchPager(asked, from: position, in: db).mergedPage(
+                at: position.snapshot
+            ).value.page
+        }
+        return try await db.replica.withView(
+            base: asked.base, at: position?.revisions[PartitionLayout.first], isOptimistic: true
+        ) { view in
+            var page = try SearchPager(asked, from: position, in: db).page(in: view)
+            if let probe {
+                page.notices += WithheldProbe.notices(
+                    try? view.unscreened {
+                        try SearchPager(probe.request, in: probe.searcher.db).page(in: view)
+                    })
+            }
+            return page
+        }
     }
 
-    /// Whether the matches must be counted, unless this page has them all.
-    var wantsCount: Bool {
-        knownTotal == nil && (isCountOnly || asked.total == "accurate" || asked.total == "estimate")
+    /// - Parameter position: from the request's token.
+    init(_ asked: SearchsetRequest, from position: PagePosition? = nil, in db: Database) {
+        let isCountOnly: Bool =
+            asked.paging.count == 0 || asked.items.last { $0.name == "_summary" }?.value == "count"
+        var start: PagePosition =
+            position ?? PagePosition(offset: asked.paging.offset, now: db.searchTime)
+        knownTotal = position.flatMap {
+            db.settings.caches.totals.total(
+                for: CountedTotals.Key(db.access, asked, ignoring: [], at: $0))
+        }
+        wantsCount =
+            knownTotal == nil
+            && (isCountOnly || asked.total == "accurate" || asked.total == "estimate")
+        if isCountOnly { (start.cursors, start.offset) = ([:], 0) }
+
+        var call = SearchCall(
+            path: asked.path, base: asked.base, items: asked.selecting, now: start.now,
+            mode: db.isWithinOneRecord(asked.target) ? .all : .own, cursor: start.onlyCursor,
+            count: isCountOnly ? 0 : asked.paging.count, bytesMax: db.limits.pageBytesMax,
+            countedTypes: asked.shownTypes)
+        if wantsCount { call.total = asked.total == "estimate" ? .estimate : .accurate }
+        call.namesCounted =
+            (wantsCount || asked.explains) && Searcher(db: db).auditsCounts(of: asked)
+        let includes: [QueryItem] = asked.additions == nil ? call.items.filter(\.isInclude) : []
+        if !includes.isEmpty { call.items.removeAll(where: \.isInclude) }
+        (self.asked, self.db, self.start, self.call, self.includes) = (
+            asked, db, start, call, includes
+        )
+    }
+
+    private static func position(of asked: SearchsetRequest, in db: Database)
+        async throws(FHIRFailure) -> PagePosition?
+    {
+        guard let token = asked.paging.token else { return nil }
+        do {
+            return try PagePosition(token: token, of: request(asked, ignoring: [], db), in: db)
+        } catch {
+            // A client may have added parameters that the search ignores.
+            var call: SearchCall = SearchPager(asked, in: db).call
+            (call.count, call.total) = (0, .none)
+            let ignored = Set(try await db.call(call, in: PartitionLayout.first).unknown)
+            return try PagePosition(token: token, of: request(asked, ignoring: ignored, db), in: db)
+        }
+    }
+
+    private static func request(
+        _ asked: SearchsetRequest, ignoring ignored: Set<QueryItem>, _ db: Database
+    ) -> PageToken.Request {
+        PageToken.Request(
+            path: asked.path, items: asked.selecting.filter { !ignored.contains($0) },
+            isWithinOneRecord: db.isWithinOneRecord(asked.target))
+    }
+
+    /// - Parameter view: of the whole base.
+    private func page(in view: SearchView) throws -> SearchsetPage {
+        if asked.explains { try Searcher.checkMayExplain(view) }
+        var (reply, searcher) = (SearchCall.Reply(), Searcher(db: db))
+        let search: Search = try call.parse(asked.target, in: view, by: searcher, into: &reply)
+        db.audit?.note(patients: reply.chained)
+        var page = try SearchsetPage(asked, types: reply.types, unknown: reply.unknown, view)
+        var counted: PatientClues? = try call.evaluate(search, in: view, by: searcher, into: &reply)
+        try show(reply.matches, on: &page, view)
+        page.plan = asked.explains ? view.plan.description : nil
+        var here: PagePosition = start
+        (here.revisions, here.now) = ([PartitionLayout.first: view.revision], Int(view.now))
+        finish(&page, with: Gathered(whole: reply), at: here, offsetMax: db.limits.search.offsetMax)
+        // Without a total, the plan tells whether the offset has skipped any matches.
+        if call.namesCounted, page.total == nil, page.matches.isEmpty {
+            counted = try searcher.countedPatients(search.count(), by: search)
+        }
+        if let counted { db.audit?.note(counted, isWrite: false) }
+        return page
+    }
+
+    /// Puts the matches on the page, with the resources that they include.
+    func show(_ matches: [Resource], on page: inout SearchsetPage, _ view: SearchView) throws {
+        var including = Search(view, types: [])
+        for item in includes { _ = try including.add(item.name, item.value) }
+        try page.show(matches, including: including.included(for: matches), view)
     }
 
     /// Sets the page's total and links.
@@ -36,33 +132,46 @@ struct SearchPager {
     /// - Parameters:
     ///   - here: the page's own position, with the revisions that were read.
     ///   - offsetMax: the largest offset of a link to the previous page.
-    ///   - count: counts all matches. It is called only if `wantsCount` is true.
     func finish(
-        _ page: inout SearchsetPage, at here: PagePosition, next: PagePosition?, offsetMax: Int,
-        binding: @autoclosure () -> PageToken.Binding, count: () throws -> Int
-    ) rethrows {
-        let paging: Paging = asked.paging
+        _ page: inout SearchsetPage, with found: Gathered<SearchCall.Reply>, at here: PagePosition,
+        offsetMax: Int
+    ) {
+        let shown: Int = page.matches.count
         precondition(
-            page.matches.count <= (isCountOnly ? 0 : paging.count),
-            "a page has \(page.matches.count) matches for a _count of \(paging.count)")
-        precondition(
-            next == nil || next?.revisions == here.revisions,
-            "the next page would be read at other revisions")
-        if !isCountOnly, paging.token == nil, paging.offset == 0, next == nil {
-            page.total = asked.total == "none" ? nil : page.matches.count
+            shown <= call.count, "a page has \(shown) matches for a _count of \(call.count)")
+        let next: PagePosition? = here.advanced(by: found.reply.page.items.count, to: found.cursors)
+        if call.count > 0, asked.paging.token == nil, asked.paging.offset == 0, next == nil {
+            page.total = asked.total == "none" ? nil : shown
         } else {
-            page.total = wantsCount ? try count() : knownTotal
+            // An estimate must not be below what the client has seen.
+            page.total =
+                wantsCount
+                ? max(shown == 0 ? 0 : here.skipped + shown, found.reply.total) : knownTotal
         }
-        if let next {
-            page.next = next.token(binding())
-            if let total = page.total {
-                db.settings.caches.totals.remember(
-                    total,
-                    for: CountedTotals.Key(db.access, asked, ignoring: page.ignored, at: here))
-            }
+        let ignored: Set<QueryItem> = page.ignored
+        func token(_ position: PagePosition) -> String {
+            position.token(of: Self.request(asked, ignoring: ignored, db), in: db)
         }
-        if !isCountOnly, let previous = here.previous(count: paging.count, offsetMax: offsetMax) {
-            page.previous = (previous.token(binding()), min(paging.count, here.offset ?? 0))
+        page.next = next.map(token)
+        if next != nil, let total = page.total {
+            db.settings.caches.totals.remember(
+                total, for: CountedTotals.Key(db.access, asked, ignoring: ignored, at: here))
         }
+        if let previous = here.previous(count: call.count, offsetMax: offsetMax) {
+            page.previous = (token(previous), min(call.count, here.offset ?? 0))
+        }
+    }
+}
+
+extension Database {
+    /// The time for a new `SearchCall`. Partitions must agree on one, and a plain base takes that of its view.
+    var searchTime: Int { hasWholeViews ? 0 : Int(wallClockMicroseconds()) }
+}
+
+extension QueryItem {
+    fileprivate var isInclude: Bool {
+        guard name.utf8.first == UInt8(ascii: "_") else { return false }
+        let code: Substring = name.prefix { $0 != ":" }
+        return code == "_include" || code == "_revinclude"
     }
 }

@@ -6,7 +6,7 @@ import JSON
 import Primitives
 import RecordModel
 
-/// Parses searches, and finds their pages. All pages read the revision of the first.
+/// Parses searches, and adds the notices to the pages that `SearchPager` finds.
 struct Searcher: Sendable {
     let db: Database
 
@@ -14,7 +14,7 @@ struct Searcher: Sendable {
         try checkCount(of: asked.items)
         let notices =
             asked.paging.token == nil ? try await db.refuseUndoneTimes(in: asked.items) : []
-        var page = try await db.router.page(withAdditions(asked), by: self)
+        var page = try await SearchPager.page(withAdditions(asked), in: db)
         page.notices += notices
         if page.metHolds { page.marks = await db.marks(for: page) }
         page.caveat = WithheldProbe.caveat(for: asked.target, in: db)
@@ -134,81 +134,5 @@ struct Searcher: Sendable {
             .forbidden,
             "Prefer: explain needs the scope *.s under system/ or user/, without filters, because a plan counts hidden ones too"
         )
-    }
-
-    /// Finds the matches and the included resources in one view of the database's replica.
-    func pageFromReplica(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
-        try asked.checkTotal()
-        let probe = try WithheldProbe(asked, in: db)
-        let start: PagePosition? = try asked.paging.token.map { token throws(FHIRFailure) in
-            try PagePosition(token: token, .checksum(ofPath: asked.path), in: db)
-        }
-        return try await db.replica.withView(
-            base: asked.base, at: start?.revisions[PartitionLayout.first], isOptimistic: true
-        ) { view in
-            var page = try plainPage(asked, from: start, view)
-            if let probe {
-                page.notices += WithheldProbe.notices(
-                    try? view.unscreened {
-                        try probe.searcher.plainPage(probe.request, from: nil, view)
-                    })
-            }
-            return page
-        }
-    }
-
-    private func plainPage(
-        _ asked: SearchsetRequest, from start: PagePosition?, _ view: SearchView
-    ) throws -> SearchsetPage {
-        let (paging, selecting) = (asked.paging, asked.selecting)
-        if asked.explains { try Self.checkMayExplain(view) }
-        if let start { view.now = Int64(start.now) }
-        var unknown = selecting
-        let search = try parseSearch(asked.target, &unknown, view)
-        db.audit?.note(patients: chainedPatients(in: view))
-        var result = try SearchsetPage(asked, types: search.types, unknown: unknown, view)
-        let query = CRC32C.checksum(
-            Bytes(PercentCoding.encode(selecting.filter { !result.ignored.contains($0) }).utf8))
-        guard start == nil || start?.query == query else { throw PageToken.failure }
-
-        let isCountOnly = result.shape.isCountOnly || paging.count == 0
-        let page =
-            isCountOnly
-            ? nil
-            : try search.page(
-                from: start?.onlyCursor ?? .offset(paging.offset), count: paging.count,
-                bytesMax: db.limits.pageBytesMax)
-        try result.show(page?.matches ?? [], including: page?.included ?? [], view)
-        let shown = result.matches.count
-        let here = PagePosition(
-            revisions: [PartitionLayout.first: view.revision],
-            offset: start?.offset ?? paging.offset, now: Int(view.now), query: query)
-        var next: PagePosition?
-        if let page, let cursor = page.next {
-            next = here.advanced(by: page.matches.count, to: [PartitionLayout.first: cursor])
-        }
-        let pager = SearchPager(
-            asked, from: here, isCountOnly: isCountOnly, ignoring: result.ignored, in: db)
-        try pager.finish(
-            &result, at: here, next: next,
-            offsetMax: db.limits.search.offsetMax,
-            binding: .checksum(ofPath: asked.path)
-        ) {
-            max(
-                shown == 0 ? 0 : paging.offset + shown,
-                try search.count(of: asked.shownTypes, estimating: asked.total == "estimate"))
-        }
-        result.noteHolds(view.holdReads?.hasWithheld == true)
-        result.plan = asked.explains ? view.plan.description : nil
-        // Without a total, the plan tells whether the offset skipped any matches.
-        let tellsOfOthers: Bool =
-            result.total.map { $0 > shown && pager.knownTotal == nil }
-            ?? (result.plan != nil && shown == 0)
-        if tellsOfOthers, auditsCounts(of: asked),
-            let clues = try countedPatients(result.total ?? search.count(), by: search)
-        {
-            db.audit?.note(clues, isWrite: false)
-        }
-        return result
     }
 }

@@ -88,7 +88,7 @@ extension Partition {
             let put = SubscriptionCursor.put(
                 id, base: cursor.base,
                 position: storesSubscriptions ? max(position, cursor.position) : cursor.position,
-                starts: cursor.starts, epoch: db.router.storedEpoch(of: cursor), events: events)
+                starts: cursor.starts, epoch: db.storedEpoch(of: cursor), events: events)
             let txn = TxnRequest(
                 compares: Precondition.version(record.modRevision).compares(record.key),
                 success: [.put(put)])

@@ -89,7 +89,7 @@ extension Partition {
     {
         SubscriptionCursor.put(
             id, base: cursor.base, position: position, starts: cursor.starts,
-            epoch: db.router.storedEpoch(of: cursor), events: cursor.events)
+            epoch: db.storedEpoch(of: cursor), events: cursor.events)
     }
 }
 

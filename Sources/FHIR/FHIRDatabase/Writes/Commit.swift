@@ -239,11 +239,11 @@ final class Commit: Sendable {
         -> AppliedTxn
     {
         guard let audit = db.audit, writes.isAudited(in: db) else {
-            return try await db.router.apply(writes, base: base, in: db)
+            return try await db.apply(writes, base: base)
         }
         let applied: AppliedTxn
         do throws(FHIRFailure) {
-            applied = try await db.router.apply(writes, base: base, in: db)
+            applied = try await db.apply(writes, base: base)
         } catch {
             // The write may have been applied.
             if error.kind == .outcomeUnknown {

@@ -4,7 +4,6 @@ import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
-import Threading
 
 /// Finds the resource that the criteria of a conditional interaction or reference name.
 package struct Conditions: Sendable {
@@ -48,7 +47,7 @@ package struct Conditions: Sendable {
         }
         for item in items { try Self.checkNotBlank(item) }
         let identity = Set(items + [QueryItem(name: "_type", value: type)])
-        return try await db.router.matches(type, items, identity: identity, by: self)
+        return try await find(type, items, identity: identity)
     }
 
     /// A search takes `system|` for any value in that system. In criteria it is a value that the client lacked.
@@ -68,51 +67,35 @@ package struct Conditions: Sendable {
         )
     }
 
-    func matchesInReplica(_ type: String, _ items: [QueryItem], identity: Set<QueryItem>)
+    private func find(_ type: String, _ items: [QueryItem], identity: Set<QueryItem>)
         async throws(FHIRFailure) -> Matches
     {
-        try await db.withView(base: base) { view in
-            let search = try view.condition(items, on: type)
-            let page = try search.page(from: nil, count: 2, bytesMax: .max)
-            return Matches(
-                record: try Self.onlyMatch(page.matches, isComplete: page.next == nil, type),
-                stillAll: WriteGuard(
-                    items, of: type, identity, since: view.revision,
-                    derived: view.isIndexed ? search.guards : []), mayBeHeld: view.holdReads != nil)
-        }
-    }
-
-    func partitionedMatches(
-        _ type: String, _ items: [QueryItem], identity: Set<QueryItem>
-    ) async throws(FHIRFailure) -> Matches {
-        let lead = db.leadPartition(.type(type), items)
         let call = SearchCall(
-            path: type, base: base, items: items, now: Int(wallClockMicroseconds()),
-            mode: .condition)
-        let search = try await PartitionedSearch(
-            call, on: db, lead: lead, into: MergedPage(skipping: 0, count: 2, bytesMax: 1 << 30))
-        let record = try Self.onlyMatch(
-            search.matches, isComplete: search.merged.cursors.isEmpty, type)
-        var stillAll = WriteGuard(items, of: type, identity, replies: search.replies)
-        stillAll.match = record?.key
-        stillAll.renewed = { () throws(FHIRFailure) in
-            let again = try await partitionedMatches(type, items, identity: identity)
-            return again.record?.key == record?.key ? again.stillAll : nil
-        }
-        return Matches(record: record, stillAll: stillAll, mayBeHeld: search.hasWithheld)
-    }
-
-    static func onlyMatch(_ matches: [Resource], isComplete: Bool, _ type: String)
-        throws(FHIRFailure) -> Record?
-    {
-        if matches.count > 1 { throw multipleMatches(type) }
-        guard isComplete else {
+            path: type, base: base, items: items, now: db.searchTime, mode: .condition, count: 2,
+            bytesMax: 1 << 30)
+        let found = try await db.gather(call, lead: db.leadPartition(.type(type), items))
+        let reply: SearchCall.Reply = found.reply
+        if reply.page.items.count > 1 { throw Self.multipleMatches(type) }
+        guard found.cursors.isEmpty else {
             throw FHIRFailure(
                 .invalidRequest, .tooCostly,
                 "The criteria need too many resources to be examined. Add a parameter that few match"
             )
         }
-        return matches.first?.record
+        let record: Record? = reply.page.items.first?.value.resource.record
+        var stillAll: WriteGuard
+        if db.hasWholeViews {
+            stillAll = WriteGuard(
+                items, of: type, identity, since: reply.revision, derived: reply.guards)
+        } else {
+            stillAll = WriteGuard(items, of: type, identity, inPartitions: reply)
+            stillAll.match = record?.key
+            stillAll.renewed = { () throws(FHIRFailure) in
+                let again = try await find(type, items, identity: identity)
+                return again.record?.key == record?.key ? again.stillAll : nil
+            }
+        }
+        return Matches(record: record, stillAll: stillAll, mayBeHeld: reply.hasWithheld)
     }
 
     package static func multipleMatches(_ type: String) -> FHIRFailure {
@@ -137,28 +120,22 @@ extension WriteGuard {
     /// Guards each partition that was searched or looked into, and the directory entries that ruled out the others.
     fileprivate init(
         _ items: [QueryItem], of type: String, _ identity: Set<QueryItem>,
-        replies: [Int: SearchCall.Reply]
+        inPartitions reply: SearchCall.Reply
     ) {
         self.init(since: .none, criteria: identity)
-        var (revisions, derived): ([Int: Revision], Set<DerivedGuard>) = ([:], [])
-        var isIndexed = true
-        for reply in replies.values {
-            revisions.merge(reply.snapshot.revisions, uniquingKeysWith: min)
-            isIndexed = isIndexed && reply.guards.first?.keyPrefix == Bytes("\(type)/".utf8)
-            for var found in reply.guards {
-                found.since = .none
-                if found.keyPrefix.first != UInt8(ascii: "$") {
-                    derived.insert(found)
-                } else {
-                    directory.insert(
-                        found.keyPrefix.last == UInt8(ascii: "/")
-                            ? .prefix(found.keyPrefix) : .key(found.keyPrefix))
-                }
+        var derived: Set<DerivedGuard> = []
+        for var found in reply.guards {
+            found.since = .none
+            if found.isOfDirectory {
+                directory.insert(
+                    found.keyPrefix.last == UInt8(ascii: "/")
+                        ? .prefix(found.keyPrefix) : .key(found.keyPrefix))
+            } else {
+                derived.insert(found)
             }
         }
-        let common = WriteGuard(
-            items, of: type, identity, since: .none, derived: isIndexed ? Array(derived) : [])
-        byPartition = revisions.mapValues(common.moved)
+        let common = WriteGuard(items, of: type, identity, since: .none, derived: Array(derived))
+        byPartition = reply.snapshot.revisions.mapValues(common.moved)
     }
 
     /// - Parameter derived: the search's own guards; none without the index.

@@ -51,7 +51,7 @@ extension Database {
             type == "Patient" ? try await separationMarks(forErasing: id) : []
         let count = try await erase(key, marking: pending)
         if SharedDefinitions.types.contains(type) {
-            try await router.retireErasedDefinitions(in: self)
+            try await retireErasedDefinitions()
         }
         // The leader repeats what fails.
         for mark in pending { try? await listWrites(for: mark) }

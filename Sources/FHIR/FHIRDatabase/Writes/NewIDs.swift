@@ -25,11 +25,6 @@ package struct NewIDs: Sendable {
 }
 
 extension Database {
-    /// The ids belong to the partition that will most likely take these resources.
-    package func newIDs(for resources: @autoclosure () -> [JSONValue]) -> NewIDs {
-        router.newIDs(for: resources, in: self)
-    }
-
     /// For a resource that is filed under an NHS number.
     package func newID(prefix: String, for number: String) -> String {
         layout.id(like: prefix + newID(), in: layout.home(of: number))

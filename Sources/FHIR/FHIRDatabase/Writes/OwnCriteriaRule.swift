@@ -79,7 +79,7 @@ package struct OwnCriteriaRule: Sendable {
         async throws(FHIRFailure) -> (index: Int, item: QueryItem)?
     {
         // The search has just brought a plain base's replica up to date.
-        try await db.withView(base: base, linearizable: !db.router.hasWholeViews) {
+        try await db.withView(base: base, linearizable: !db.hasWholeViews) {
             view -> (index: Int, item: QueryItem)? in
             for (index, claim) in claims.enumerated() {
                 for item in claim.items

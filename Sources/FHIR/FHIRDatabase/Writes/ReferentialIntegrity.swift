@@ -12,7 +12,8 @@ struct ReferentialIntegrity: Sendable {
 
     /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
     func check(_ writes: inout WriteSet) async throws(FHIRFailure) {
-        let before = try await writes.deletions.isEmpty ? [] : db.router.revisionsForGuards(in: db)
+        let before =
+            try await writes.deletions.isEmpty || db.hasWholeViews ? [] : db.currentRevisions()
         let (compares, guards) = try await db.withView(for: .read) { [writes] view in
             try view.prefetch(writes.referencedKeys)
             let ownPatient = db.access.grant.patient.map { KeptResource.key("Patient", $0) }

@@ -26,7 +26,7 @@ final class UniqueSurvey: Sendable {
         _ unique: UniqueParameter, _ definition: JSONObject, in db: Database,
         confirm: ([Bytes]) async throws(FHIRFailure) -> Void
     ) async throws(FHIRFailure) -> WriteGuard {
-        guard db.router.hasWholeViews || db.clusterLevel >= .six else {
+        guard db.hasWholeViews || db.clusterLevel >= .six else {
             throw FHIRFailure(
                 .brokenRule, .notSupported,
                 "A unique parameter over this many resources of a partitioned base needs cluster level 6 (spinectl upgrade status)"
@@ -74,7 +74,7 @@ final class UniqueSurvey: Sendable {
         surveyed.withLock { [revisions] in $0[[unique.type, unique.code]] = revisions }
         let any = DerivedGuard(keyPrefix: Bytes("\(unique.type)/".utf8), clauses: [], since: .none)
         let common = WriteGuard(since: .none, criteria: [], derived: [any])
-        return db.router.hasWholeViews
+        return db.hasWholeViews
             ? common.moved(to: revisions[PartitionLayout.first] ?? .none)
             : common.spread(over: revisions)
     }

@@ -57,7 +57,7 @@ struct UniquenessRule: Sendable {
 
     /// - Throws: `conflicting` for a duplicate.
     func check(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
-        let known = try await db.router.uniqueParameters(in: db)
+        let known = try await db.uniqueParameters()
         let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
         let rules: BaseRules = try known.rules()
         // A stale rule would refuse the write before its compare could fail.
@@ -159,7 +159,7 @@ struct UniquenessRule: Sendable {
         for (key, version) in checked.keptVersions
         where try await db.record(key)?.modRevision != version { return true }
         if checked.parameters.isLeased { return false }
-        return try await db.router.uniqueMarker(in: db) != checked.parameters.marker
+        return try await db.uniqueMarker() != checked.parameters.marker
     }
 
     /// Whether criteria that found nothing in a partitioned base now have a match.

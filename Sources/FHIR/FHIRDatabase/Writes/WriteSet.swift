@@ -111,7 +111,7 @@ package struct WriteSet: Sendable {
 ///
 /// Invariants:
 /// 1. A guard for a plain base has `query` or `derived`, and no `byPartition`. A guard for a partitioned base has only
-///    `byPartition`. Each router enforces only its own form, so it must never get the other.
+///    `byPartition`. Each kind of base enforces only its own form, so it must never get the other.
 package struct WriteGuard: Sendable {
     /// The revision at which the criteria were evaluated.
     package var since: Revision

@@ -63,7 +63,7 @@ extension FHIRService {
         }
         if file != ExportSelection.deletions { try access.require(.some(.search, of: file)) }
         let after = call.values("_after").last?.string
-        var start = try await Exports(db).open(file, of: job, after: after)
+        var start = try Exports(db).open(file, of: job, after: after)
         // The first chunk is read now, while a failure can still be reported with its cause.
         var text = try await db.withDocuments(nextChunk(of: &start))
         let first = try await text.begin(db)
@@ -99,12 +99,12 @@ extension FHIRService {
 
     private final class Download: Sendable {
         /// The bytes have been read but not sent. The text is the rest of their chunk.
-        let state: Mutex<(any ExportFile, DocumentText, Bytes)>
+        let state: Mutex<(ExportFile, DocumentText, Bytes)>
 
-        init(_ first: (any ExportFile, DocumentText, Bytes)) { state = Mutex(first) }
+        init(_ first: (ExportFile, DocumentText, Bytes)) { state = Mutex(first) }
     }
 
-    func nextChunk(of file: inout any ExportFile) async throws -> Bytes {
+    func nextChunk(of file: inout ExportFile) async throws -> Bytes {
         for _ in 0..<Self.exportRetriesMax {
             do { return try await file.read(db) } catch {
                 guard error.status == 503 else { throw error }

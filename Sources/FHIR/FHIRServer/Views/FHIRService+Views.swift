@@ -157,10 +157,10 @@ extension FHIRService {
     ) async throws -> FHIRAnswer {
         let type = table.view.resource.name
         try access.require(.some(.search, of: type))
-        var (table, file): (Table, (any ExportFile)?) = (table, nil)
+        var (table, file): (Table, ExportFile?) = (table, nil)
         (table.base, table.namesResources) = (job.base, true)
         table.setTime(job.time, zone: db.settings.zone)
-        if job.files.contains(type) { file = try await Exports(db).open(type, of: job, after: nil) }
+        if job.files.contains(type) { file = try Exports(db).open(type, of: job, after: nil) }
         var answer = try await TableDownload(table, from: file, request, self, ending: export)
             .answer()
         answer.headers["X-Transaction-Time"] = Moment.instant(microseconds: job.time)

@@ -17,14 +17,14 @@ actor TableDownload {
     private let service: FHIRService
     private let export: TemporaryExport?
     private var table: Table
-    private var file: (any ExportFile)?
+    private var file: ExportFile?
     private var unsent: Bytes
     private var isFinished = false
     /// Thrown once its OperationOutcome has been sent.
     private var failure: FHIRFailure?
 
     init(
-        _ table: Table, from file: (any ExportFile)?, _ request: FHIRRequest,
+        _ table: Table, from file: ExportFile?, _ request: FHIRRequest,
         _ service: FHIRService, ending export: TemporaryExport? = nil
     ) {
         var request = request

@@ -151,14 +151,21 @@ import Testing
     }
 
     /// Anyone can seal a token.
-    @Test func forgedPageTokensAreHarmless() async throws {
-        try await withPartitions { fhir, _ in
+    @Test(arguments: [nil, 4]) func forgedPageTokensAreHarmless(partitions: Int?) async throws {
+        try await TestPartitions.$count.withValue(partitions) {
+            try await forgeTokens(incarnation: partitions == nil ? 0 : 7)
+        }
+    }
+
+    private func forgeTokens(incarnation: Int) async throws {
+        try await withAccess(storing: []) { fhir, _ in
             try await fhir.store((0..<9).map { "Patient/p\($0)" }.joined(separator: "\n"))
             var generator = SeededGenerator(seed: 1)
             var statuses: Set<Int> = []
             for (path, identity) in [
-                ("Patient?_sort=family&", "7 /Patient?_sort=family"), ("Patient?", "7 /Patient?"),
-                ("_history?", "7 /_history"),
+                ("Patient?_sort=family&", "\(incarnation) /Patient?_sort=family"),
+                ("Patient?", "\(incarnation) /Patient?"),
+                ("_history?", "\(incarnation) /_history"),
             ] {
                 let link = try #require(try await fhir.get(path + "_count=4").link("next"))
                 let sealed = try #require(

@@ -1,6 +1,7 @@
 import FHIRSearch
 import Primitives
 import RecordModel
+import RecordStore
 
 extension Partition {
     fileprivate func reading(asOf job: ExportJob) -> Partition {
@@ -69,6 +70,8 @@ struct ExportChunkCall: PartitionCall {
         var checkpoint: String?
         /// Why there may be more patients.
         var omission: String?
+        /// Only for a call with a `job`, so it is not sent.
+        var cursor: ExportCursor?
     }
 
     static let kind = PartitionCallKind.exportChunk
@@ -79,23 +82,32 @@ struct ExportChunkCall: PartitionCall {
     /// From the last reply, or else the client's checkpoint. Neither starts the file.
     var place: Bytes?
     var checkpoint: String?
+    /// Only a plain base sets these, so they are not sent. The replica that has shown the job reads all chunks, and
+    /// needs no quorum for them.
+    var job: ExportJob?
+    var cursor: ExportCursor?
 
     func run(on partition: Partition) async throws -> Reply {
-        let job = try await ExportStore(partition: partition).exportJob(id, needsHistory: true).job
+        let (db, isKnown): (Database, Bool) = (partition.db, job != nil)
+        let job: ExportJob =
+            if let job { job } else {
+                try await ExportStore(partition: partition).exportJob(id, needsHistory: true).job
+            }
         guard job.files.contains(file) else { return Reply() }
         let (read, patients): (Reply, [Set<String>]) = try await partition.reading(asOf: job)
-            .withView(base: job.base, linearizable: false) { view in
-                var cursor = ExportCursor(
-                    try ExportSelection(job, partition.db, in: view), file: file)
-                if let place { try cursor.resume(atPlace: place) }
-                if let checkpoint { try cursor.resume(at: checkpoint, view.reader) }
+            .withView(base: job.base, at: job.revision, linearizable: false) { view in
+                if isKnown, try view.reader.keys(in: .key(job.key), limit: 1).isEmpty {
+                    throw ExportJob.unknown
+                }
+                var cursor: ExportCursor = try self.cursor ?? resumed(job, db, in: view)
                 var (keys, clues, subjects) = ([Bytes](), PatientClues(), [Set<String>]())
                 let lines = try cursor.read(
-                    view, workMax: partition.db.limits.exportChunkWorkMax,
-                    bytesMax: Exports.chunkBytesMax
+                    view, workMax: db.limits.exportChunkWorkMax, bytesMax: Exports.chunkBytesMax
                 ) { key, content in
-                    keys.append(key)
                     subjects.append(content.map(Database.patients(of:)) ?? [])
+                    // The request's own audit takes the content, which then needs no second parse.
+                    guard !isKnown else { return db.audit?.noteRead(key, content) ?? () }
+                    keys.append(key)
                     guard namesPatients else { return }
                     if let content {
                         clues.add(content, key: key)
@@ -106,12 +118,22 @@ struct ExportChunkCall: PartitionCall {
                 let found = try view.patientRecords.patients(from: clues)
                 let reply = Reply(
                     lines: lines, keys: keys, patients: found.ids, place: cursor.place,
-                    checkpoint: cursor.checkpoint, omission: found.omission)
+                    checkpoint: cursor.checkpoint, omission: found.omission,
+                    cursor: isKnown ? cursor : nil)
                 return (reply, subjects)
             }
         var reply: Reply = read
-        reply.lines = await partition.db.tagging(lines: read.lines, of: patients)
+        reply.lines = await db.tagging(lines: read.lines, of: patients)
         return reply
+    }
+
+    private func resumed(_ job: ExportJob, _ db: Database, in view: SearchView) throws
+        -> ExportCursor
+    {
+        var cursor = ExportCursor(try ExportSelection(job, db, in: view), file: file)
+        if let place { try cursor.resume(atPlace: place) }
+        if let checkpoint { try cursor.resume(at: checkpoint, view.reader) }
+        return cursor
     }
 }
 

@@ -65,10 +65,8 @@ extension Partition {
     func run<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
         do { return try await call.run(on: self) } catch {
             var failure = FHIRFailure(wrapping: error)
-            if failure.isStoreUnavailable, !failure.namesPartition,
-                let shown = db.router.shownNumber(of: number)
-            {
-                failure.diagnostics += " (partition \(db.settings.mount).\(shown))"
+            if failure.isStoreUnavailable, !failure.namesPartition, !isWholeBase {
+                failure.diagnostics += " (partition \(db.settings.mount).\(number))"
                 failure.namesPartition = true
             }
             throw failure

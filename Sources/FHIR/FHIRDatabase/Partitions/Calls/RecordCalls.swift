@@ -39,7 +39,7 @@ struct ScanCall: PartitionCall {
 
     func run(on partition: Partition) async throws -> [Record] {
         // Another base reads only the directory in this way. Nobody can change that until its setting follows the move.
-        try await partition.withReader(whileClosed: partition.db.router.hasWholeViews) { reader in
+        try await partition.withReader(whileClosed: partition.db.hasWholeViews) { reader in
             (try prefixes.flatMap { try reader.range(RangeRequest(range: .prefix($0))).records }, 0)
         }
     }

@@ -68,9 +68,9 @@ package func servePartitionCall(
     let db = Database(
         records: base.directRecords, settings: settings.of(base, isCalled: true),
         for: try wire.take())
-    guard db.router.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
+    guard db.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
     guard db.layout.all.contains(partition),
-        var replica = await db.router.replica(of: partition, in: db)
+        var replica = await db.replica(of: partition)
     else { return nil }
     replica.snapshot = try wire.take()
     guard let kind = PartitionCallKind(rawValue: try wire.take()) else { throw wire.invalid }

@@ -9,14 +9,14 @@ extension Database {
     /// The task's views only feed a write, whose commit checks what they have read.
     static var isRechecking: Bool { FHIRContext.current?.values.isRechecking == true }
 
-    var readsAtMoments: Bool { !router.hasWholeViews }
+    var readsAtMoments: Bool { !hasWholeViews }
 
     /// Views within `body` read each partition's newest state, and need not agree on a moment.
     package func rechecking<Value>(_ body: () async throws -> Value) async throws(FHIRFailure)
         -> Value
     {
         do {
-            if router.hasWholeViews || Self.isRechecking { return try await body() }
+            if hasWholeViews || Self.isRechecking { return try await body() }
             return try await FHIRContext { $0.isRechecking = true }.run(body)
         } catch {
             throw FHIRFailure(wrapping: error)

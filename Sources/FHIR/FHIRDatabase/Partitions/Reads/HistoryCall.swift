@@ -4,16 +4,25 @@ import Primitives
 import RecordModel
 import RecordStore
 
-/// A page of the history of a plain base, or of one partition.
-struct HistoryCall: PartitionCall {
-    struct Reply: WireValue, HoldsRecords {
+/// A page of the history of one partition.
+struct HistoryCall: PagedCall {
+    struct Reply: WireValue, PagedReply, HoldsRecords {
         var page = PartitionPage<RecordVersion>()
         var revision: Revision
         var total = 0
-        /// By a recovery hold.
         var hasWithheld = false
 
         var bytesRead: Int { page.items.reduce(0) { $0 + $1.bytes } }
+        /// A history has a lead only if that has all its versions.
+        var partitions: [Int] { [] }
+        var snapshot: PartitionSnapshot { PartitionSnapshot() }
+
+        /// Without a moment, positions alone keep the pages apart, and outlast a compaction.
+        func pin(_ partition: Int, in snapshot: inout PartitionSnapshot) {
+            if snapshot.moments != nil { snapshot.revisions[partition] = revision }
+        }
+
+        mutating func add(_ other: Reply) { total += other.total }
     }
 
     static let kind = PartitionCallKind.history
@@ -27,6 +36,12 @@ struct HistoryCall: PartitionCall {
     var bytesMax: Int
     /// The revision of the page before. Only a plain base sets it, so it is not sent.
     var shown: Revision?
+
+    func part(for partition: Int, from cursor: Search.Cursor, isLead: Bool, isFirst: Bool) -> Self {
+        var one = self
+        if case .after(let position) = cursor { one.before = position }
+        return one
+    }
 
     func run(on partition: Partition) async throws(FHIRFailure) -> Reply {
         let filter = try HistoryFilter(query, zone: partition.db.settings.zone)

@@ -52,7 +52,7 @@ struct MergedPage<Value: WireValue> {
     }
 
     private var streams: [Int: Stream] = [:]
-    private(set) var values: [Value] = []
+    private(set) var items: [PartitionPage<Value>.Item] = []
     /// The part of the offset that has not been skipped.
     private(set) var toSkip: Int
     private let count: Int
@@ -69,7 +69,7 @@ struct MergedPage<Value: WireValue> {
 
     /// What to ask of each of so many partitions: about twice its share.
     func share(among partitions: Int) -> (count: Int, bytesMax: Int) {
-        let (wanted, parts) = (min(toSkip + count - values.count, 1_000), max(1, partitions))
+        let (wanted, parts) = (min(toSkip + count - items.count, 1_000), max(1, partitions))
         return (min(wanted, 2 * wanted / parts + 2), min(freeBytes, 2 * freeBytes / parts + 1))
     }
 
@@ -87,10 +87,10 @@ struct MergedPage<Value: WireValue> {
     mutating func advance() -> [Int: Search.Cursor] {
         defer {
             precondition(
-                values.count <= count && (values.isEmpty || toSkip == 0),
-                "\(values.count) of \(count) results were taken, with \(toSkip) left to skip")
+                items.count <= count && (items.isEmpty || toSkip == 0),
+                "\(items.count) of \(count) results were taken, with \(toSkip) left to skip")
         }
-        while values.count < count, freeBytes > 0 {
+        while items.count < count, freeBytes > 0 {
             let drained = streams.filter { $1.items.isEmpty && $1.next != nil }
             if drained.values.contains(where: \.isStalled) { break }
             guard drained.isEmpty else { return drained.compactMapValues(\.next) }
@@ -106,7 +106,7 @@ struct MergedPage<Value: WireValue> {
             if toSkip > 0 {
                 toSkip -= 1
             } else {
-                values.append(item.value)
+                items.append(item)
                 freeBytes -= item.bytes
             }
         }

@@ -1,9 +1,10 @@
+import FHIRCore
 import FHIRSearch
 import Primitives
 import RecordModel
 
 /// One partition's part of a search, without the includes.
-struct SearchCall: PartitionCall {
+struct SearchCall: PagedCall {
     enum Mode: Int {
         /// The matches in this partition.
         case own
@@ -17,7 +18,7 @@ struct SearchCall: PartitionCall {
 
     struct Match: WireValue { var resource: Resource }
 
-    struct Reply: WireValue {
+    struct Reply: WireValue, PagedReply {
         var page = PartitionPage<Match>()
         var snapshot = PartitionSnapshot()
         /// With `findsPartitions`: those that may have matches.
@@ -34,6 +35,27 @@ struct SearchCall: PartitionCall {
         /// A recovery hold has withheld a resource, or may affect a condition's match.
         var hasWithheld = false
         var metHolds = false
+        /// That of the view. Only a plain base needs it, so it is not sent.
+        var revision = Revision.none
+
+        var matches: [Resource] { page.items.map(\.value.resource) }
+
+        func pin(_ partition: Int, in pinned: inout PartitionSnapshot) {
+            pinned.revisions[partition] = snapshot.revisions[partition]
+        }
+
+        mutating func add(_ other: Reply) {
+            // Guards on terms suffice only if every partition has its index.
+            let isIndexed: Bool = [guards, other.guards].allSatisfy {
+                $0.first?.isOfDirectory == false
+            }
+            guards = (guards + other.guards).filter { isIndexed || $0.isOfDirectory }
+            snapshot.revisions.merge(other.snapshot.revisions, uniquingKeysWith: min)
+            total += other.total
+            chained += other.chained
+            counted = counted.flatMap { own in other.counted.map { own + $0 } }
+            metHolds = metHolds || other.metHolds
+        }
     }
 
     static let kind = PartitionCallKind.search
@@ -42,6 +64,7 @@ struct SearchCall: PartitionCall {
     var path: String
     var base: String
     var items: [QueryItem]
+    /// As in `PagePosition`.
     var now: Int
     var mode = Mode.own
     var cursor = Search.Cursor.offset(0)
@@ -54,43 +77,32 @@ struct SearchCall: PartitionCall {
     var findsPartitions = false
     var joins: [String: JoinPlan] = [:]
 
+    func part(for partition: Int, from cursor: Search.Cursor, isLead: Bool, isFirst: Bool) -> Self {
+        var one: SearchCall = narrowed(to: partition)
+        (one.cursor, one.findsPartitions) = (cursor, isLead)
+        if !isFirst { one.total = .none }
+        return one
+    }
+
     func run(on partition: Partition) async throws -> Reply {
-        let (target, searcher) = (try SearchTarget(path: path), Searcher(db: partition.db))
-        var (reply, snapshot) = try await ViewRunner(partition).run(
+        let target: SearchTarget = try mode == .condition ? .type(path) : SearchTarget(path: path)
+        var replica: Partition = partition
+        // An identifier also finds a held resource, which would otherwise be created again.
+        if mode == .condition, items.allSatisfy({ Screen.identifyingCodes.contains($0.name) }) {
+            replica.db = partition.db.relaxingHolds(to: .unscreened)
+        }
+        var (reply, snapshot) = try await ViewRunner(replica).run(
             ViewOptions(base: base, isOptimistic: true)
-        ) {
-            view in
-            var reply = Reply(unknown: items)
-            view.now = Int64(now)
-            if !joins.isEmpty { view.joins = Joins(joins) }
-            if mode == .condition { view.partitions?.directoryReads = [] }
-            // An identifier also finds a held resource, which would otherwise be created again.
-            if mode == .condition, items.allSatisfy({ Screen.identifyingCodes.contains($0.name) }) {
-                view.screen?.holds = nil
-            }
-            var search =
-                try mode == .condition
-                ? view.condition(items, on: target.typeName ?? "")
-                : searcher.parseSearch(target, &reply.unknown, view)
-            if mode == .condition, view.isIndexed { reply.guards = search.guards }
-            if mode != .all {
-                if findsPartitions { reply.partitions = Array(try search.partitions()) }
-                search.keepToOwnPartition()
-            }
-            (reply.types, reply.chained) = (search.types, searcher.chainedPatients(in: view))
-            if count > 0 {
-                reply.page = try page(of: search, in: partition.number)
-            }
-            if total != .none {
-                reply.total = try search.count(of: countedTypes, estimating: total == .estimate)
-                if namesCounted, let clues = try searcher.countedPatients(reply.total, by: search) {
-                    reply.counted = try view.patientRecords.patients(from: clues).ids
-                }
+        ) { [searcher = Searcher(db: partition.db)] view in
+            var reply = Reply()
+            let search: Search = try parse(target, in: view, by: searcher, into: &reply)
+            if let clues = try evaluate(search, in: view, by: searcher, into: &reply) {
+                reply.counted = try view.patientRecords.patients(from: clues).ids
             }
             reply.guards += (view.partitions?.directoryReads ?? []).map {
                 DerivedGuard(keyPrefix: $0, clauses: [], since: view.revision)
             }
-            reply.plan = view.plan.description
+            if mode != .condition { reply.plan = view.plan.description }
             reply.hasWithheld = view.holdReads.map { $0.hasWithheld || mode == .condition } == true
             reply.metHolds = view.hasMetMarks || view.hasMetInvalidated
             return reply
@@ -105,8 +117,58 @@ struct SearchCall: PartitionCall {
         return reply
     }
 
-    private func page(of search: Search, in partition: Int) throws -> PartitionPage<Match> {
+    func parse(
+        _ target: SearchTarget, in view: SearchView, by searcher: Searcher, into reply: inout Reply
+    ) throws -> Search {
+        if now > 0 { view.now = Int64(now) }
+        if !joins.isEmpty { view.joins = Joins(joins) }
+        var search: Search
+        if mode == .condition {
+            view.partitions?.directoryReads = []
+            search = try view.condition(items, on: path)
+            if view.isIndexed { reply.guards = search.guards }
+        } else {
+            reply.unknown = items
+            search = try searcher.parseSearch(target, &reply.unknown, view)
+            reply.types = search.types
+        }
+        if mode != .all, !view.traits.isAllLocal {
+            if findsPartitions { reply.partitions = Array(try search.partitions()) }
+            search.keepToOwnPartition()
+        }
+        if mode != .condition { reply.chained = searcher.chainedPatients(in: view) }
+        reply.revision = view.revision
+        return search
+    }
+
+    /// Finds the page and the total.
+    ///
+    /// - Returns: with `namesCounted`, the patients that the total tells of; nil if they are many.
+    func evaluate(
+        _ search: Search, in view: SearchView, by searcher: Searcher, into reply: inout Reply
+    ) throws -> PatientClues? {
+        if count > 0 { reply.page = try page(of: search, in: view.partitions?.own) }
+        guard total != .none else { return nil }
+        let hasAll: Bool = count > 0 && cursor == .offset(0) && reply.page.next == nil
+        reply.total =
+            try hasAll
+            ? reply.page.items.count { countedTypes?.contains($0.value.resource.key.type) != false }
+            : search.count(of: countedTypes, estimating: total == .estimate)
+        // The audit log has the matches of a page that is shown. A merge may leave some of them out.
+        let isShown: Bool = view.traits.isAllLocal && (hasAll || reply.total == 0)
+        return try namesCounted && !isShown
+            ? searcher.countedPatients(reply.total, by: search) : nil
+    }
+
+    /// - Parameter partition: nil if the page will not be merged.
+    private func page(of search: Search, in partition: Int?) throws -> PartitionPage<Match> {
         let found = try search.page(from: cursor, count: count, bytesMax: bytesMax)
+        guard let partition else {
+            let items: [PartitionPage<Match>.Item] = found.matches.map {
+                .init(value: Match(resource: $0), order: [], bytes: 0, cursor: .after($0.position))
+            }
+            return PartitionPage(items: items, next: found.next)
+        }
         let order: [Bytes] =
             try mode == .all
             ? found.matches.map { _ in [] } : search.order(of: found.matches, in: partition)
@@ -124,6 +186,11 @@ struct SearchCall: PartitionCall {
             items: items, next: offset == nil || found.next == nil ? found.next : items.last?.cursor
         )
     }
+}
+
+extension DerivedGuard {
+    /// Whether it is on claims or markers.
+    var isOfDirectory: Bool { keyPrefix.first == UInt8(ascii: "$") }
 }
 
 extension SearchCall.Mode: WireValue {}
