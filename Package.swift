@@ -498,6 +498,7 @@ let package = Package(
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
                 "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", nioHTTP1,
                 "Cryptography", "TimeZones", "NHSRecords", "ObjectStorage", "SpineClient",
+                "NHSStore",
             ],
             swiftSettings: strict),
         .executableTarget(

@@ -45,10 +45,7 @@ package struct DatabaseSettings: Sendable {
     package var serviceSettings: (any Sendable)?
     /// nil without a document bucket.
     package var documents: DocumentSettings?
-    package var retention = ServiceRetention()
-    /// How long a prescription may be overdue before its prescriber is told.
-    package var uncollectedSeconds: Int64 = 7 * 86_400
-    package var urgentUncollectedSeconds: Int64 = 4 * 3_600
+    package var retention: [RetentionRule] = [.notes()]
     /// Shared by all bases of a process.
     package let metrics = DatabaseMetrics()
 

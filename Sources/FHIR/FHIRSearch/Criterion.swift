@@ -94,7 +94,7 @@ extension SearchView {
         ValueParser(
             name: parameter.code, id: parameter.id, bases: localBases(base), now: now,
             targets: parameter.targets, isBoolean: parameter.isBoolean, names: nameMatching,
-            zone: zone, hasLocalDateTerms: hasLocalDateTerms)
+            zone: zone, hasLocalDateTerms: hasLocalDateTerms, queueSystem: serviceTerms.queueSystem)
     }
 
     func criterion(_ parameter: Parameter, _ test: ValueTest) -> Criterion {

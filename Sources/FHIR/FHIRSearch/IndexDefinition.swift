@@ -24,15 +24,18 @@ package struct IndexDefinition: Sendable {
     let changesZone: Bool
     package let unindexed: UnindexedParameters
     let changes: IndexChanges
+    /// The same in every release of one `version`, so they are not stored.
+    private let services: ServiceTerms
     package private(set) var generation: UInt64 = 0
 
     init(
-        _ specs: [ParameterSpec], inherited: Set<UInt64>?,
+        _ specs: [ParameterSpec], _ services: ServiceTerms, inherited: Set<UInt64>?,
         zone: LocalZone = .utc, changesZone: Bool = false,
         unindexed: UnindexedParameters, changes: IndexChanges = IndexChanges()
     ) {
         self.unindexed = unindexed
         self.changes = changes
+        self.services = services
         self.zone = zone
         self.changesZone = changesZone
         self.specs = specs
@@ -50,7 +53,7 @@ package struct IndexDefinition: Sendable {
     }
 
     /// nil for a definition of another extractor version. The base then has no usable index, and the leader builds one.
-    package init?(decoding bytes: Bytes) {
+    package init?(decoding bytes: Bytes, _ services: ServiceTerms) {
         guard let json = try? JSONParser.parse(bytes),
             json["version"] == .number("\(Self.version)"),
             let listed = json["parameters"]?.array, let zone = LocalZone(json["zone"])
@@ -59,7 +62,7 @@ package struct IndexDefinition: Sendable {
         let digests: [JSONValue]? =
             json["inheritsVersion5"] == true ? json["inherited"]?.array : nil
         self.init(
-            listed.compactMap(ParameterSpec.init),
+            listed.compactMap(ParameterSpec.init), services,
             inherited: digests.map { Set($0.compactMap { $0.string.flatMap { UInt64($0) } }) },
             zone: zone, changesZone: json["changesZone"] == true,
             unindexed: UnindexedParameters(
@@ -133,7 +136,7 @@ package struct IndexDefinition: Sendable {
         add(Parameter.standard(of: type))
         if let own = custom[type] { add(own) }
         if type == "Patient" {
-            terms += NamePairs.terms(joining: terms) + TraceTerms.terms(of: resource)
+            terms += NamePairs.terms(joining: terms) + TraceTerms.terms(of: resource, services)
         }
         // The node of a Subscription is a masked copy.
         let scan = (type == "Subscription" ? nil : references) ?? ReferenceScan(node.json)

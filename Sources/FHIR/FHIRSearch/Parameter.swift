@@ -265,6 +265,6 @@ extension ParameterSpec {
 }
 
 /// FNV-1a. It names definitions, and is not a defence against forgery.
-func fingerprint(_ bytes: some Sequence<UInt8>) -> UInt64 {
+package func fingerprint(_ bytes: some Sequence<UInt8>) -> UInt64 {
     bytes.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x0000_0100_0000_01B3 }
 }

@@ -28,9 +28,9 @@ extension Reindexing {
             compared += 1
             let terms: DerivedTerms = derive(record)
             if let derived = terms.terms, hasEntry(record, derived) { continue }
-            // A restore takes no deferral from a point, so the cluster has derived an entry that has one.
+            // A restore takes no mark from a point, so the cluster has derived an entry that has one.
             guard let stored = try reader.derivedTerms(of: record.key), terms.terms != stored,
-                !stored.contains(where: { $0.withUnsafeBytes(PharmacyQueue.isDeferral) })
+                !stored.contains(where: { $0.withUnsafeBytes(TaskQueue.isMarked) })
             else { continue }
             repairs.append(DerivedCommand.Entry(revision: record.modRevision, terms: terms))
             bytes += (terms.terms ?? []).reduce(record.key.count) { $0 + $1.count }

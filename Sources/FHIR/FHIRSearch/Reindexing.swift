@@ -14,7 +14,7 @@ package enum Reindexing {
     ///
     /// - Parameter parameters: the live SearchParameters.
     package static func index(
-        restoring parameters: [Record], zone: LocalZone = .utc
+        restoring parameters: [Record], _ services: ServiceTerms, zone: LocalZone = .utc
     )
         -> ShardLoader.Index
     {
@@ -22,14 +22,14 @@ package enum Reindexing {
             .filter { $0["status"]?.string == "active" }
         let definition = IndexDefinition(
             Array(ParameterSpec.all(in: active) { $0 }.prefix(Parameter.customIndexedMax)),
-            inherited: nil, zone: zone, unindexed: UnindexedParameters(definedBy: active))
+            services, inherited: nil, zone: zone, unindexed: UnindexedParameters(definedBy: active))
         return index(of: definition)
     }
 
     package static func index(of definition: IndexDefinition) -> ShardLoader.Index {
         ShardLoader.Index(
             generation: definition.generation, definition: definition.encoded,
-            terms: { definition.terms(of: $0) }, isTransient: { PharmacyQueue.isDeferral($0) })
+            terms: { definition.terms(of: $0) }, isTransient: { TaskQueue.isMarked($0) })
     }
 
     /// The records of one step of a pass, and the key at which the next begins.
@@ -155,7 +155,8 @@ package enum Reindexing {
         }
         var zone: LocalZone = local
         guard let state = view.indexState, let current = view.definition else {
-            return IndexDefinition(specs, inherited: nil, zone: zone, unindexed: unindexed)
+            return IndexDefinition(
+                specs, view.serviceTerms, inherited: nil, zone: zone, unindexed: unindexed)
         }
         // The verification derives the entries by the definition that they were made with.
         if state.verification?.cursor != nil {
@@ -168,7 +169,7 @@ package enum Reindexing {
         // Another version of the zone's rules would change the terms of every type.
         if changes.types != nil { zone = current.zone }
         return IndexDefinition(
-            specs, inherited: current.complete(in: state), zone: zone,
+            specs, view.serviceTerms, inherited: current.complete(in: state), zone: zone,
             changesZone: current.zone != zone || current.changesZone && state.cursor != nil,
             unindexed: unindexed, changes: changes)
     }

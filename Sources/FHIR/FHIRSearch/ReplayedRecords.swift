@@ -10,18 +10,19 @@ package enum ReplayedRecords {
     package static let receiptPrefix = Bytes("$request/".utf8)
 
     private static let derivedPrefixes: [String] = [
-        "$fence/", "$at/", "$also/", "$owner/", "$nominations/", "$subscription/", "$export/",
-        "$exceptions/", "$recent/", "$removing/", "$revoked/", "$spent/",
+        "$fence/", "$at/", "$also/", "$owner/", "$subscription/", "$export/",
+        "$recent/", "$removing/", "$spent/",
     ]
     private static let derivedKeys: Set<Bytes> = Set(
         ["$unique", "$definitions", "$published", "$directory"].map { Bytes($0.utf8) })
     private static let referenceStart = Bytes(#""reference":""#.utf8)
 
     /// The server writes the key again as it needs it, so it is neither replayed nor compared.
-    package static func isDerived(_ key: Bytes) -> Bool {
+    package static func isDerived(_ key: Bytes, _ services: ServiceTerms) -> Bool {
         key.first == UInt8(ascii: "$")
             && (derivedKeys.contains(key) || RecoveryHold.isOwn(key)
-                || derivedPrefixes.contains { key.starts(with: $0.utf8) })
+                || derivedPrefixes.contains { key.starts(with: $0.utf8) }
+                || services.derivedPrefixes.contains { key.starts(with: $0.utf8) })
     }
 
     /// The relative references in a stored value, found without parsing it.

@@ -12,8 +12,8 @@ package enum RetentionRecords {
     package static let batchPrefix = Bytes("$removing/".utf8)
     package static let spentPrefix = Bytes("$spent/".utf8)
 
-    /// It exists once the prescription's ID can never be ordered again.
-    package static func spentKey(_ taskID: String) -> Bytes { spentPrefix + taskID.utf8 }
+    /// It exists once retention has removed the resource, so that its service never uses the id again.
+    package static func spentKey(_ id: String) -> Bytes { spentPrefix + id.utf8 }
 
     /// The record is erased within hours, and is never part of a client's transaction.
     package static func isShortLived(_ key: some Collection<UInt8>) -> Bool {

@@ -45,6 +45,7 @@ package final class SearchView {
     package let memo: StateMemo?
     package var indexState: DerivedIndexState? { memo?.indexState }
     package let definition: IndexDefinition?
+    package let serviceTerms: ServiceTerms
     /// The server's base URL.
     package var base = ""
     /// The base's URLs at the cluster's other members.
@@ -109,9 +110,10 @@ package final class SearchView {
         _ reader: RecordReader, policy: ViewPolicy, at revision: Revision? = nil,
         in partition: PartitionState? = nil, among partitions: PartitionReads? = nil,
         limits: SearchLimits = SearchLimits(),
-        zone: LocalZone = .utc, earlier: StateMemo? = nil,
+        zone: LocalZone = .utc, terms: ServiceTerms, earlier: StateMemo? = nil,
         definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
     ) throws {
+        serviceTerms = terms
         (ownReader, self.state, self.partitions) = (reader, partition, partitions)
         let own = revision ?? reader.cut?.revision ?? reader.revision
         self.revision = own
@@ -124,7 +126,7 @@ package final class SearchView {
         reader.remember(packing: state?.packing)
         let current = try state.flatMap(
             definition ?? { _ in
-                try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
+                try reader.derivedDefinition().flatMap { IndexDefinition(decoding: $0, terms) }
             })
         self.definition = current
         indexed = state.flatMap { current?.complete(in: $0) }
@@ -138,8 +140,10 @@ package final class SearchView {
 
     /// A view of a partitioned base that has no partition of its own.
     package init(
-        _ partitions: PartitionReads, policy: ViewPolicy, limits: SearchLimits, zone: LocalZone
+        _ partitions: PartitionReads, policy: ViewPolicy, limits: SearchLimits, zone: LocalZone,
+        terms: ServiceTerms
     ) throws {
+        serviceTerms = terms
         (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
         (ownReader, revision, memo, definition) = (nil, .none, nil, nil)
         cut = RevisionCut(revision: .none)

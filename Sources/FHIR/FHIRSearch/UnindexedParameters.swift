@@ -81,7 +81,7 @@ extension Parameter {
         case (_, "patient"), (_, "subject"), ("DocumentReference", "location"): "patients' records"
         case ("Patient", "family"), ("Patient", "given"), ("Patient", "birthdate"): "tracing"
         case ("Observation", "code"), ("Observation", "category"), ("Observation", "date"): "$lastn"
-        case ("Task", "code"), ("Task", "period"): "EPS"
+        case ("Task", "code"), ("Task", "period"): "the services' own searches"
         default:
             Schema.r4.compartments.contains { $0.parameters[type]?.contains(code) == true }
                 ? "compartments" : nil

@@ -37,6 +37,8 @@ struct ValueParser {
     var names = NameMatching.words
     var zone = LocalZone.utc
     var hasLocalDateTerms = true
+    /// The terms of its identifiers may end with a `TaskQueue.Mark`.
+    var queueSystem: String?
 
     func invalid(_ reason: String) -> SearchError { .invalid(name, reason) }
 
@@ -84,17 +86,15 @@ struct ValueParser {
         let tag: Term.Tag = ofReference ? .identifier : .token
         let filter: TermFilter =
             switch (system, code) {
-            // A deferred entry has a longer term.
-            case (PharmacyQueue.system?, let code?):
+            case (let system?, let code?) where system == queueSystem:
                 .prefix(Term.make(id, tag, code.utf8, system), isExact: false)
             case (let system?, let code?): .exact(Term.make(id, tag, code.utf8, system))
             case (nil, let code?): .prefix(Term.make(id, tag, code.utf8, ""))
             case (let system, nil):
-                .scan(id, tag) {
-                    let found = $0.drop { $0 != 0 }.dropFirst()
-                    return system == PharmacyQueue.system
-                        ? found.starts(with: PharmacyQueue.system.utf8)
-                        : found.elementsEqual((system ?? "").utf8)
+                .scan(id, tag) { [queueSystem] in
+                    let (found, wanted) = ($0.drop { $0 != 0 }.dropFirst(), system ?? "")
+                    return wanted == queueSystem
+                        ? found.starts(with: wanted.utf8) : found.elementsEqual(wanted.utf8)
                 }
             }
         return ValueTest(

@@ -22,3 +22,18 @@ package enum NHSService {
     }
     package static let ods = RecordOwner("ODS", .directory, prefixes: [])
 }
+
+extension ServiceTerms {
+    package static let nhs = ServiceTerms(
+        patientExtension: PatientShapes.nominatedPharmacy, queueSystem: PharmacyQueue.system,
+        derivedPrefixes: ["$nominations/", "$exceptions/", "$revoked/"])
+}
+
+extension PatientIdentity {
+    /// An ODS code.
+    package var nominatedPharmacy: String? { serviceValue }
+
+    package static func nominatedPharmacy(of patient: JSONObject) -> String? {
+        ServiceTerms.nhs.value(of: patient)
+    }
+}

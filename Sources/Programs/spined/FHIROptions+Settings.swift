@@ -5,6 +5,7 @@ import FHIRCore
 import FHIRDatabase
 import FHIRServer
 import NHSAPI
+import NHSStore
 import ObjectStorage
 import Primitives
 import RPC
@@ -114,16 +115,12 @@ extension FHIROptions {
         let (facades, zone, policy) = (
             services.all(), LocalZone(named: used[.timeZone]) ?? .utc, origins(url)
         )
-        let retention = ServiceRetention(
+        let retention = NHSRetention.rules(
             prescriptions: ClusterSettings.seconds(used[.epsRetention]),
             receipts: ClusterSettings.seconds(used[.receiptRetention]))
-        let uncollected: Int64? = ClusterSettings.seconds(used[.epsUncollected])
-        let urgent: Int64? = ClusterSettings.seconds(used[.epsUncollectedUrgent])
         return { [eps = services.eps] in
             $0.database.serviceSettings = eps
             ($0.database.retention, $0.database.documents) = (retention, documents)
-            if let uncollected { $0.database.uncollectedSeconds = uncollected }
-            if let urgent { $0.database.urgentUncollectedSeconds = urgent }
             ($0.facades, $0.database.zone, $0.database.baseURL, $0.origins) = (
                 facades, zone, url, policy
             )
@@ -142,6 +139,9 @@ extension EPSSettings {
         signaturesFrom = (DateInterval(used[.epsSignaturesFrom], zone: .utc)?.lower ?? 0) / 1_000
         let trust: String = used[.epsAuthorities] + " " + used[.epsReinstated]
         trustDigest = "\(CRC32C.checksum(Bytes(trust.utf8)))"
+        uncollectedSeconds = ClusterSettings.seconds(used[.epsUncollected]) ?? uncollectedSeconds
+        urgentUncollectedSeconds =
+            ClusterSettings.seconds(used[.epsUncollectedUrgent]) ?? urgentUncollectedSeconds
         preparesSHA1 = used[.epsSignatureAlgorithm] == "RS1"
     }
 }

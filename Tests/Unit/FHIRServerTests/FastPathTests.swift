@@ -4,6 +4,7 @@ import FHIRSearch
 import FHIRServer
 import HTTPTypes
 import JSON
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -195,7 +196,7 @@ private struct Transcript: Sendable {
     /// It also compares the entry that each write has sent with the one that the stored text gives.
     mutating func add(resourcesOf reader: RecordReader, _ areCompact: Bool) throws {
         let definition = try #require(
-            IndexDefinition(decoding: try reader.derivedDefinition() ?? []))
+            IndexDefinition(decoding: try reader.derivedDefinition() ?? [], .nhs))
         var stored: [String] = []
         for record in try reader.range(RangeRequest(range: .everything)).records {
             let key = String(decoding: record.key, as: UTF8.self)

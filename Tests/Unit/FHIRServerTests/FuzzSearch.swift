@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRSearch
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -30,8 +31,8 @@ enum SearchFuzzer {
         var limits = SearchLimits()
         if bytes.count % 2 == 0 { (limits.probeRows, limits.innerMatchesMax) = (1, 1) }
         let (indexed, plain) = (
-            try SearchView(reader, policy: .server(.indexing), limits: limits),
-            try SearchView(reader, policy: .server(.indexing))
+            try SearchView(reader, policy: .server(.indexing), limits: limits, terms: .nhs),
+            try SearchView(reader, policy: .server(.indexing), terms: .nhs)
         )
         guard indexed.isIndexed else { throw Failure(property: "the index is complete") }
         plain.ignoreIndex()
@@ -117,7 +118,7 @@ enum SearchFuzzer {
             try apply(.operation(.txn(TxnRequest(success: [.put(put)]))))
         }
         while let command = try Reindexing.nextCommand(
-            SearchView(store.makeReader(), policy: .server(.indexing)))
+            SearchView(store.makeReader(), policy: .server(.indexing), terms: .nhs))
         {
             try apply(.derived(command))
         }

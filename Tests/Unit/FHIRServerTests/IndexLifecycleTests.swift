@@ -4,6 +4,7 @@ import FHIRServer
 import HTTPTypes
 import JSON
 import NHSRecords
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -55,14 +56,15 @@ import Testing
     @Test func viewsShareAMemoOnlyUntilTheNextEntry() async throws {
         try await withIndexedFHIR { fhir in
             let policy = ViewPolicy(.caller(nil, nil), holds: .read(isOptimistic: false) { nil })
-            let first = try SearchView(fhir.service.reader(), policy: policy)
+            let first = try SearchView(fhir.service.reader(), policy: policy, terms: .nhs)
             #expect(try first.holdReads == nil && first.findAll("Basic", []).isEmpty)
             #expect(try SearchView(fhir.service.reader(), earlier: first.memo).memo === first.memo)
             let unindexed = PutRequest(
                 key: Bytes("Basic/b".utf8), value: Bytes(#"{"resourceType":"Basic"}"#.utf8))
             let marker = PutRequest(key: RecoveryHold.marker, value: [])
             try fhir.service.apply(TxnRequest(success: [.put(unindexed), .put(marker)]))
-            let later = try SearchView(fhir.service.reader(), policy: policy, earlier: first.memo)
+            let later = try SearchView(
+                fhir.service.reader(), policy: policy, terms: .nhs, earlier: first.memo)
             #expect(later.holdReads != nil)
             #expect(try later.findAll("Basic", []).map(\.name) == ["Basic/b"])
         }

@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRPath
 import JSON
+import NHSRecords
 import Primitives
 import Testing
 
@@ -89,7 +90,7 @@ import Testing
                 expected += (details.phones + details.emails).map { term(5, $0.value, born) }
                 expected += details.practices.map { term(6, $0, born) }
             }
-            #expect(sorted(TraceTerms.terms(of: patient)) == sorted(expected))
+            #expect(sorted(TraceTerms.terms(of: patient, .nhs)) == sorted(expected))
         }
     }
 

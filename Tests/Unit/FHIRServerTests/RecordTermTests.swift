@@ -5,6 +5,7 @@ import FHIRSearch
 import FHIRServer
 import HTTPTypes
 import JSON
+import NHSRecords
 import Primitives
 import RecordModel
 import Testing
@@ -138,7 +139,8 @@ extension FHIRClient {
                 let put = try KeptResource(tree, type: "Patient", id: id, method: .put).put(
                     at: level)
                 let definition = try #require(
-                    IndexDefinition(decoding: try fhir.service.reader().derivedDefinition() ?? []))
+                    IndexDefinition(
+                        decoding: try fhir.service.reader().derivedDefinition() ?? [], .nhs))
                 let command = DerivedCommand.txn(
                     TxnRequest(success: [.put(put)]), generation: definition.generation,
                     terms: [definition.terms(of: tree.object, key: put.key)], guards: [])

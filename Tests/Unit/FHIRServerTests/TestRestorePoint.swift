@@ -52,7 +52,7 @@ struct TestRestorePoint {
                 try store.rewind(
                     to: index,
                     keeping: keys.filter {
-                        ReplayedRecords.isDerived($0) && !$0.starts(with: ExceptionKey.prefix)
+                        ReplayedRecords.isDerived($0, .nhs) && !$0.starts(with: ExceptionKey.prefix)
                     }.compactMap { try reader.record($0) })
             }
             let holds = transactions.values.flatMap {
@@ -82,7 +82,7 @@ struct TestRestorePoint {
         var outcomes: [ReplayOutcome] = []
         for (db, changes) in lost {
             let transaction = ReplayedTransaction(
-                changes.map { .init(before: $0, after: $1) }, isTrusted: isTrusted)
+                changes.map { .init(before: $0, after: $1) }, .nhs, isTrusted: isTrusted)
             outcomes += try await db.replay([try #require(transaction)])
         }
         try await index()

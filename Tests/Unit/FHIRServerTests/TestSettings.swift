@@ -1,7 +1,9 @@
+import FHIRCore
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import NHSAPI
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -28,6 +30,7 @@ extension SearchView {
         earlier: StateMemo? = nil
     ) throws {
         try self.init(
-            reader, policy: .server(.noGatekeeper), at: revision, limits: limits, earlier: earlier)
+            reader, policy: .server(.noGatekeeper), at: revision, limits: limits, terms: .nhs,
+            earlier: earlier)
     }
 }

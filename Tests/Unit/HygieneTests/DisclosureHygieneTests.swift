@@ -43,7 +43,7 @@ import Testing
 
     /// An identity holds the patient's pharmacy. The directory's check of an order leaves out a restricted patient's.
     @Test func noHandlerReadsANominationOrRedactsByItself() throws {
-        let readers = try paths(using: #"\bnominatedPharmacy\b"#)
+        let readers = try paths(using: #"\b(nominatedPharmacy|serviceValue)\b"#)
         #expect(readers == ["ODS/ResourceStore+Organisations.swift"], "ask the Prescription")
         for target in ["NHSAPI", "NHSStore"] {
             let redactors = try paths(using: #"\bRedaction\.(?!Profile\b)"#, in: target)

@@ -17,16 +17,9 @@ import Testing
                 "The names of the stored settings are a closed list, which the node and the backup tools check without the FHIR layer"
         ),
         Exception(
-            path: "Sources/FHIR/FHIRSearch/PharmacyQueue.swift",
-            text: #""urn:spine:eps:nominated""#,
-            reason: "A stored index term, which the offline tools must derive as the server does"),
-        Exception(
             path: "Sources/FHIR/FHIRSearch/Demographics/Demographics.swift",
             text: #""urn:spine:pds:former-gender""#,
             reason: "A stored extension, which a trace reads in pure code that has no settings"),
-        Exception(
-            path: "Sources/FHIR/FHIRSearch/UnindexedParameters.swift", text: #""EPS""#,
-            reason: "An error text of the check of definitions, which has no settings"),
         Exception(
             path: "Sources/FHIR/FHIRServer/HTTP/HeaderNames.swift",
             text: #""NHSD-End-User-Organisation-ODS""#,
@@ -65,6 +58,70 @@ import Testing
             )
         }
         #expect(unused == [], "remove the exceptions that are no longer needed")
+    }
+
+    @Test func theFHIRLayerHasNoneOfTheServicesVocabulary() throws {
+        let files = try Repository().files(below: "Sources/FHIR", extensions: ["swift"])
+        #expect(files.count > 100)
+        for file in files where !file.path.contains("/Tables/") {
+            var text: String = file.text
+            // A hold's stored reasons are a closed list, since an unknown one must count as an erasure.
+            if file.path.hasSuffix("/RecoveryHold.swift") {
+                let reasons: String = "case release, dispense, claim, cancellation"
+                #expect(text.contains(reasons), "remove the exception")
+                text = text.replacing(reasons, with: "")
+            }
+            #expect(
+                Self.vocabulary(in: text) == [],
+                "\(file.path): put it in Sources/NHS, behind ServiceTerms, PartitionWork or ServiceRules"
+            )
+        }
+    }
+
+    /// With other terms, a restore or a first load would build another index than the server.
+    @Test func thereIsOneSetOfTheServicesTerms() throws {
+        let makers = try Repository().files(below: "Sources", extensions: ["swift"]).filter {
+            $0.text.hasBytes("ServiceTerms(") || $0.text.hasBytes("(patientExtension:")
+        }
+        #expect(
+            makers.map(\.path).sorted() == [
+                "Sources/FHIR/FHIRSearch/ServiceTerms.swift",
+                "Sources/NHS/NHSRecords/NHSService.swift",
+            ])
+    }
+
+    @Test(arguments: [
+        ("struct PharmacyQueue {}", false),
+        ("/// The pharmacies' lists.", false),
+        (#"let key = "$nominations/""#, false),
+        ("var isNominated: Bool", false),
+        ("func finish(ofPrescription: Task)", false),
+        ("let role = PRESCRIBER", false),
+        ("case dispensing", false),
+        ("let uncollectedSeconds = 1", false),
+        (#"view.find("MedicationDispense", "prescriptions")"#, false),
+        (#"["MedicationDispense", "VisionPrescription", "prescriber", "prescription"]"#, true),
+        ("let denominator = commonDenominator", true),
+    ])
+    func vocabularyRule(text: String, allowed: Bool) {
+        #expect(Self.vocabulary(in: text).isEmpty == allowed)
+    }
+
+    /// The stems that stand in code, literals or comments, in any case.
+    private static func vocabulary(in text: String) -> [String] {
+        func has(_ stem: String, _ text: String) -> Bool {
+            let forms: [String] = [stem, stem.capitalized, stem.uppercased()]
+            return forms.contains(where: text.hasBytes)
+        }
+        let stems: [String] = ["pharmac", "prescri", "dispens", "nominat", "uncollected"]
+        // HL7's names of resources and search parameters, and a word of arithmetic.
+        let others: [String] = [
+            "MedicationDispense", "VisionPrescription", "MedicinalProductPharmaceutical",
+            #""prescriber""#, #""prescription""#, #""intended-dispenser""#, "enominator",
+        ]
+        return stems.filter { stem in
+            has(stem, text) && has(stem, others.reduce(text) { $0.replacing($1, with: "") })
+        }
     }
 
     @Test(arguments: [

@@ -1,6 +1,7 @@
 import AccessModel
 import Cryptography
 import FHIRSearch
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -163,7 +164,7 @@ import Testing
         let reader = try await load(base).store.makeReader()
         #expect(base.passes - before == 2, "one for the SearchParameters, and one for the records")
         var (expected, found) = (Set<[Bytes]>(), Set<[Bytes]>())
-        let derive = Reindexing.index(restoring: []).terms
+        let derive = Reindexing.index(restoring: [], .nhs).terms
         for record in base.versions.values.compactMap(\.last?.content) {
             for term in derive(record).terms ?? [] { expected.insert([term, record.key]) }
         }

@@ -1,5 +1,6 @@
 import FHIRDatabase
 import FHIRSearch
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -127,7 +128,7 @@ struct ShardRecords: RecoveryRecords, RecoveryWrites {
         let references = wire.doubtfulReferences.compactMap { ReplayedRecords.Reference(Bytes($0)) }
         guard
             let transaction = ReplayedTransaction(
-                changes, isTrusted: wire.trusted, doubtfulReferences: Set(references))
+                changes, .nhs, isTrusted: wire.trusted, doubtfulReferences: Set(references))
         else { throw ModelFailure(description: "no transaction can change \(changes.map(\.name))") }
         return transaction
     }

@@ -17,7 +17,7 @@ extension ReconcileService {
                 throw EtcdError.malformed(
                     "a call can replay at most \(Replayer.batchMax) transactions")
             }
-            let decoded: [ReplayedTransaction?] = try request.transactions.map(Self.transaction)
+            let decoded: [ReplayedTransaction?] = try request.transactions.map(transaction)
             let batch: [ReplayedTransaction] = decoded.compactMap(\.self)
             var options = ReplayOptions()
             options.attacks = request.attacks.map {
@@ -62,7 +62,7 @@ extension ReconcileService {
         return ReplayedShards(map: map, store: store, connections: connections)
     }
 
-    private static func transaction(_ wire: Spine_V1_ReplayRequest.Transaction) throws
+    private func transaction(_ wire: Spine_V1_ReplayRequest.Transaction) throws
         -> ReplayedTransaction?
     {
         let changes: [ReplayedTransaction.Change] = try wire.changes.map { change in
@@ -77,7 +77,7 @@ extension ReconcileService {
             return ReplayedTransaction.Change(before: before.first, after: after[0])
         }
         return ReplayedTransaction(
-            changes, isTrusted: wire.trusted,
+            changes, rules.terms, isTrusted: wire.trusted,
             doubtfulReferences: Set(
                 wire.doubtfulReferences.compactMap { ReplayedRecords.Reference(Bytes($0)) }))
     }

@@ -126,7 +126,7 @@ extension PatientIdentity: WireValue {
     func write(to wire: inout ByteWriter) {
         wire.put(
             ids, restriction != .unrestricted, restriction == .veryRestricted, isInvalidated,
-            isDead, nominatedPharmacy, held.names, heldLinks)
+            isDead, serviceValue, held.names, heldLinks)
     }
 
     init(from wire: inout ByteReader) throws {
@@ -134,7 +134,7 @@ extension PatientIdentity: WireValue {
         guard !ids.isEmpty else { throw wire.invalid }
         if try wire.take() { restriction = .restricted }
         if try wire.take() { restriction = .veryRestricted }
-        (isInvalidated, isDead, nominatedPharmacy) = try (
+        (isInvalidated, isDead, serviceValue) = try (
             wire.take(), wire.take(), wire.takeOptional()
         )
         held = Set(try [String](from: &wire).map { RecoveryHold.Reason(rawValue: $0) ?? .erasure })

@@ -135,7 +135,7 @@ package struct Partition: Sendable {
             guards = try await withReader(linearizable: false) {
                 let view = try caches.makeView(
                     $0, policy: .server(.indexing), at: nil, limits: db.limits.search,
-                    zone: db.settings.zone)
+                    zone: db.settings.zone, terms: db.serviceTerms)
                 return (given.map(view.widened), 0)
             }
         }
@@ -178,7 +178,7 @@ package struct Partition: Sendable {
             let waits: Bool = try await withReader(linearizable: false) { reader in
                 let view = try caches.makeView(
                     reader, policy: .server(.indexing), at: nil, limits: db.limits.search,
-                    zone: db.settings.zone)
+                    zone: db.settings.zone, terms: db.serviceTerms)
                 let limit: Int = Reindexing.recordsMax
                 return (
                     try !view.isIndexed && reader.keys(in: .everything, limit: limit).count < limit,

@@ -138,7 +138,7 @@ struct PolicyCheck: Sendable {
         let isPatient = filing.type == "Patient"
         // Only a later version may say who the person is.
         var versions = [filing] + (latest.map { [Filing($0.tree)] } ?? [])
-        // A release names the pharmacy, and only its Task names the patient.
+        // A message may name no patient, whom only its Task names then.
         if let messaging, people.isEmpty {
             versions += try messaging.tasks(of: name, in: view).map {
                 Filing(try $0.resource(in: view).tree)

@@ -119,7 +119,7 @@ package enum RecordPolicy {
                 !caller.rights.contains($0.right)
             })
         else { return .allow }
-        // A prescription, summary or pointer names the patient's practice and pharmacy throughout.
+        // A message, summary or pointer names organisations near the patient throughout.
         guard rule == .restriction, case .read = action,
             [nil, .registry].contains(facts.service?.role)
         else {

@@ -84,7 +84,8 @@ struct ViewRunner: Sendable {
             let reads = PartitionReads(db.layout, own: nil, known)
             do {
                 let view = try SearchView(
-                    reads, policy: policy, limits: db.limits.search, zone: db.settings.zone)
+                    reads, policy: policy, limits: db.limits.search, zone: db.settings.zone,
+                    terms: db.serviceTerms)
                 _ = try run(view, now: wallClockMicroseconds())
             } catch {
                 throw FHIRFailure(wrapping: error)
@@ -102,7 +103,7 @@ struct ViewRunner: Sendable {
             let view = try caches.makeView(
                 state?.reader ?? reader, policy: policy, at: options.revision, in: state,
                 among: layout.map { PartitionReads($0, own: number, known) },
-                limits: db.limits.search, zone: db.settings.zone)
+                limits: db.limits.search, zone: db.settings.zone, terms: db.serviceTerms)
             let bytes: Int = try run(view, now: reader.newestTimestamp.microseconds)
             guard view.hasMetReview else { return bytes }
             options.isOptimistic = false

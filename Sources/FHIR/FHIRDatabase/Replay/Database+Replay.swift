@@ -77,14 +77,15 @@ extension ReplayedTransaction {
         }
     }
 
-    fileprivate func withoutBookkeeping(_ rules: any ReplayRules) -> ReplayedTransaction {
+    fileprivate func withoutBookkeeping(_ rules: any ServiceRules) -> ReplayedTransaction {
         var rest = self
         if hasDamagedBlock(rules) { rest.fault = "its block of NHS numbers cannot be read" }
         rest.subscriptionBase =
             changes.first { $0.key.starts(with: SubscriptionCursor.prefix) }?.after.content
             .flatMap(SubscriptionCursor.init)?.base
         rest.changes.removeAll {
-            ReplayedRecords.isDerived($0.key) || $0.key.starts(with: ReplayedRecords.blockPrefix)
+            ReplayedRecords.isDerived($0.key, rules.terms)
+                || $0.key.starts(with: ReplayedRecords.blockPrefix)
         }
         return rest
     }

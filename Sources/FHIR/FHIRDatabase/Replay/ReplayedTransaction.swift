@@ -39,7 +39,7 @@ package struct ReplayedTransaction: Sendable {
 
     /// nil unless the changes are those of one revision or one transaction across groups, each of another key.
     package init?(
-        _ changes: [Change], isTrusted: Bool,
+        _ changes: [Change], _ services: ServiceTerms, isTrusted: Bool,
         doubtfulReferences: Set<ReplayedRecords.Reference> = []
     ) {
         guard let first = changes.first?.after else { return nil }
@@ -51,7 +51,7 @@ package struct ReplayedTransaction: Sendable {
         }
         // Each partition has its own derived keys.
         let keys = changes.map(\.key).filter {
-            first.transaction == nil || !ReplayedRecords.isDerived($0)
+            first.transaction == nil || !ReplayedRecords.isDerived($0, services)
         }
         guard Set(keys).count == keys.count,
             changes.allSatisfy({

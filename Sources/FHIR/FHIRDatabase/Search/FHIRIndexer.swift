@@ -165,7 +165,8 @@ package struct FHIRIndexer: Sendable {
         _ = try await partition.submit(command)
         switch command {
         case .begin(_, let definition, _):
-            let types = IndexDefinition(decoding: definition)?.visitedTypes ?? ["all"]
+            let decoded = IndexDefinition(decoding: definition, partition.db.serviceTerms)
+            let types = decoded?.visitedTypes ?? ["all"]
             logger.info(
                 "FHIR indexing started", metadata: ["types": .string(types.joined(separator: ","))])
         case .step(_, _, let advance?) where advance.to == nil:

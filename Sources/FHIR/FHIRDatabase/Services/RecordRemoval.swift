@@ -19,22 +19,19 @@ struct RecordRemoval: Sendable {
     let partition: Partition
 
     /// - Returns: how many of the records it has deleted.
-    func delete(_ records: [Record], _ kind: ServiceRetention.Kind) async throws -> Int {
+    func delete(_ records: [Record], _ rule: RetentionRule) async throws -> Int {
         guard !records.isEmpty else { return 0 }
         // This member's clock may be wrong, but a quorum's clocks bound the timestamp of an entry.
         let now = try await partition.execute(TxnRequest(success: [])).timestamp.microseconds
-        let (retention, rules) = (partition.db.settings.retention, partition.db.services.rules)
         let units: [(record: Record, keys: [Bytes])] = try await partition.withReader { reader in
-            let all = records.map {
-                ($0, retention.expiredKeys(of: $0, kind, atMicroseconds: now, rules))
-            }
+            let all = records.map { ($0, rule.expiredKeys(of: $0, atMicroseconds: now)) }
             let unheld = try all.filter { _, keys in
                 try !keys.isEmpty && keys.allSatisfy { try reader.holdRecords(on: $0).isEmpty }
             }
             return (unheld, 0)
         }
         guard !units.isEmpty else { return 0 }
-        let audit = kind == .notes ? nil : try await audit()
+        let audit = rule.isOfNotes ? nil : try await audit()
         let isDone = try await partition.db.writing(as: Self.authorship) { db in
             try await db.acting(for: db.access, audit: audit).audited(as: "retention") {
                 try await delete(units.flatMap(\.keys), ifUnchanged: units.map(\.record), in: $0)

@@ -6,14 +6,12 @@ import RecordStore
 import Threading
 import WireProtocol
 
-/// Finds the records of one partition whose `ServiceRetention` has ended. It runs on the partition's leader.
+/// Finds the records of one partition whose retention has ended. It runs on the partition's leader.
 package struct RetentionSweeper: Sendable {
     /// Of one step: the records that it reads, and the keys after which it takes no further record.
     private static let recordsMax = 500, keysMax = 100
 
-    private typealias Kind = ServiceRetention.Kind
-
-    /// One walk through the keys of a kind.
+    /// One walk through the keys of a rule.
     private struct Pass {
         var rest: [KeyRange] = []
         var nextStart = ContinuousClock.now
@@ -30,19 +28,16 @@ package struct RetentionSweeper: Sendable {
         self.logger = logger
     }
 
-    private var retention: ServiceRetention { partition.db.settings.retention }
-    private var rules: any RetentionRules { partition.db.services.rules }
-
     /// Until the task is cancelled.
     package func run() async {
         let services = partition.db.settings.services
         guard !services.isEmpty else { return }
-        let kinds = Kind.allCases.filter {
-            retention.seconds(of: $0) != nil && ($0 != .prescriptions || services.has(.messaging))
+        let rules: [RetentionRule] = partition.db.settings.retention.filter {
+            $0.owner.map(services.owners.contains) ?? true
         }
-        let interval: Duration = kinds.map(pause).reduce(.seconds(30), min)
+        let interval: Duration = rules.map(pause).reduce(.seconds(30), min)
         await LeaderLoop(every: interval) { partition.records.status.ledTerm }.run(
-            remembering: [Kind: Pass](), round: { try await round(kinds, &$0) },
+            remembering: [String: Pass](), round: { try await round(rules, &$0) },
             whileFollowing: {},
             logFailure: { error in
                 let failure = FHIRFailure(wrapping: error)
@@ -55,11 +50,11 @@ package struct RetentionSweeper: Sendable {
     }
 
     /// Between two passes.
-    private func pause(_ kind: Kind) -> Duration {
-        .seconds(min(max(1, (retention.seconds(of: kind) ?? .max) / 10), 7 * 86_400))
+    private func pause(_ rule: RetentionRule) -> Duration {
+        .seconds(min(max(1, rule.seconds / 10), 7 * 86_400))
     }
 
-    private func round(_ kinds: [Kind], _ passes: inout [Kind: Pass]) async throws {
+    private func round(_ rules: [RetentionRule], _ passes: inout [String: Pass]) async throws {
         var hasMore = true
         while hasMore, partition.records.status.isLeader {
             let start = ContinuousClock.now
@@ -68,37 +63,39 @@ package struct RetentionSweeper: Sendable {
             }
             guard isServing else { return }
             hasMore = try await RecordRemoval(partition: partition).eraseBatch(logger: logger)
-            for kind in kinds {
-                try await advance(&passes[kind, default: Pass()], kind)
-                hasMore = hasMore || passes[kind]?.rest.isEmpty == false
+            for rule in rules {
+                try await advance(&passes[rule.name, default: Pass()], rule)
+                hasMore = hasMore || passes[rule.name]?.rest.isEmpty == false
             }
             // This leaves half of the time to clients.
             if hasMore { try await Task.sleep(for: ContinuousClock.now - start) }
         }
     }
 
-    private func advance(_ pass: inout Pass, _ kind: Kind) async throws {
+    private func advance(_ pass: inout Pass, _ rule: RetentionRule) async throws {
         if pass.rest.isEmpty {
             guard pass.nextStart <= .now else { return }
             // A restored cluster stays as it is until an operator releases it.
-            if kind != .notes, await !partition.records.mayNotify() { return }
+            if !rule.isOfNotes, await !partition.records.mayNotify() { return }
             // With a fixed start, frequent changes of leader would keep a long pass from ever reaching the last keys.
-            let digits = String(Int.random(in: 0..<256), radix: 16, uppercase: kind != .receipts)
-            var tail = KeyRange.prefix(kind.prefix(rules))
+            let digits = String(
+                Int.random(in: 0..<256), radix: 16, uppercase: rule.hasUppercaseDigits)
+            var tail = KeyRange.prefix(rule.prefix)
             tail.lower += digits.utf8
-            pass = Pass(rest: [tail, KeyRange(lower: kind.prefix(rules), end: .before(tail.lower))])
+            pass = Pass(rest: [tail, KeyRange(lower: rule.prefix, end: .before(tail.lower))])
         }
-        let (found, next) = try await expired(kind, in: pass.rest[0])
+        let (found, next) = try await expired(rule, in: pass.rest[0])
         // After a failure these records wait for the next pass, so that they cannot stop the others.
         if let next { pass.rest[0].lower = next } else { pass.rest.removeFirst() }
-        pass.nextStart = .now + pause(kind)
-        pass.removed += try await RecordRemoval(partition: partition).delete(found, kind)
-        guard pass.rest.isEmpty, pass.removed > 0, kind != .notes else { return }
-        logger.notice("retention removed \(kind)", metadata: ["count": "\(pass.removed)"])
+        pass.nextStart = .now + pause(rule)
+        pass.removed += try await RecordRemoval(partition: partition).delete(found, rule)
+        guard pass.rest.isEmpty, pass.removed > 0, !rule.isOfNotes else { return }
+        logger.notice("retention removed \(rule.name)", metadata: ["count": "\(pass.removed)"])
     }
 
-    private func expired(_ kind: Kind, in range: KeyRange) async throws -> ([Record], next: Bytes?)
-    {
+    private func expired(_ rule: RetentionRule, in range: KeyRange) async throws -> (
+        [Record], next: Bytes?
+    ) {
         try await partition.withReader(linearizable: false) { reader in
             var (found, next, visited, keys) = ([Record](), Bytes?.none, 0, 0)
             let now = wallClockMicroseconds()
@@ -107,8 +104,7 @@ package struct RetentionSweeper: Sendable {
                     next = record.key
                     return false
                 }
-                let count = retention.expiredKeys(of: record, kind, atMicroseconds: now, rules)
-                    .count
+                let count = rule.expiredKeys(of: record, atMicroseconds: now).count
                 if count > 0 { found.append(record) }
                 (visited, keys) = (visited + 1, keys + count)
                 return true

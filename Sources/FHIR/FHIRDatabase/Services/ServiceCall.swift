@@ -27,8 +27,6 @@ package struct ServiceCaller: Sendable {
 
     package var rules: any ServiceRules { db.services.rules }
     package var serviceSettings: (any Sendable)? { db.settings.serviceSettings }
-    package var uncollectedSeconds: Int64 { db.settings.uncollectedSeconds }
-    package var urgentUncollectedSeconds: Int64 { db.settings.urgentUncollectedSeconds }
 
     /// nil if the server does not have that service.
     package func base(of owner: RecordOwner) -> String? { db.settings.serviceBases[owner] }

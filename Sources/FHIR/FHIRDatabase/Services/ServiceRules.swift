@@ -8,8 +8,11 @@ import RecordModel
 ///
 /// Every `DatabaseSettings` is made with them, and no requirement has a default, so a base cannot lack a rule. Holds and
 /// replays ask in every base, because a restored copy of a service's base may have any name.
-package protocol ServiceRules: ConsentRules, RetentionRules, ReplayRules {
+package protocol ServiceRules: ConsentRules, ReplayRules {
     var organisations: any OrganisationSource { get }
+    var terms: ServiceTerms { get }
+    /// The work that another member may send.
+    var work: [any PartitionWork.Type] { get }
 
     /// Serves a request of `ServiceCaller.send`, which may come from another member.
     func respond(to request: Bytes, on partition: Partition) async throws -> Bytes
@@ -28,22 +31,6 @@ package protocol ConsentRules: AnyObject, Sendable {
         -> Bool
 }
 
-/// For `ServiceRetention`.
-package protocol RetentionRules: AnyObject, Sendable {
-    /// Of the keys of the prescriptions' Tasks.
-    var prescriptionPrefix: String { get }
-
-    /// When a prescription finished, in milliseconds since 1970, and the keys of its messages.
-    ///
-    /// - Returns: nil if it has not finished, or the Task is not the prescription that its key names.
-    func finish(ofPrescription task: JSONValue, under key: Bytes, atMilliseconds now: Int64) -> (
-        time: Int64, messages: [Bytes]
-    )?
-
-    /// Whether a receipt must never expire.
-    func isPermanent(receipt: JSONValue, under key: Bytes) -> Bool
-}
-
 /// For replays of archived transactions.
 package protocol ReplayRules: AnyObject, Sendable {
     /// Checks a transaction that an attacker could have put into the archive.
@@ -58,4 +45,8 @@ package protocol ReplayRules: AnyObject, Sendable {
     /// The writes after which the stored blocks cannot issue a number that an archived block has issued.
     func reserving(_ archived: [(block: Record, isTrusted: Bool)], in stored: [Record])
         -> [PutRequest]
+}
+
+extension Database {
+    var serviceTerms: ServiceTerms { settings.rules.terms }
 }

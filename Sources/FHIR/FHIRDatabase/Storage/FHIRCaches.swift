@@ -77,17 +77,17 @@ package final class FHIRCaches: Sendable {
     func makeView(
         _ reader: RecordReader, policy: ViewPolicy, at revision: Revision?,
         in partition: PartitionState? = nil, among partitions: PartitionReads? = nil,
-        limits: SearchLimits, zone: LocalZone
+        limits: SearchLimits, zone: LocalZone, terms: ServiceTerms
     ) throws
         -> SearchView
     {
         let known = index.withLock { $0 }
         let view = try SearchView(
             reader, policy: policy, at: revision, in: partition, among: partitions, limits: limits,
-            zone: zone, earlier: known.memo
+            zone: zone, terms: terms, earlier: known.memo
         ) { state in
             if known.state?.pass == state.pass { return known.definition }
-            return try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
+            return try reader.derivedDefinition().flatMap { IndexDefinition(decoding: $0, terms) }
         }
         if view.memo === known.memo { return view }
         let seen = Index(

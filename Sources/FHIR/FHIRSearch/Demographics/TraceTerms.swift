@@ -10,7 +10,7 @@ import RecordModel
 enum TraceTerms {
     private enum Kind: UInt8 {
         case family = 1
-        case initials, sound, postcode, contact, practice, pharmacy, namePair
+        case initials, sound, postcode, contact, practice, service, namePair
         /// As `sound`, for a Patient whose id is no NHS number. Only `$match` reads it.
         case otherSound
     }
@@ -21,13 +21,12 @@ enum TraceTerms {
     static let namePairID: Bytes = id + [Kind.namePair.rawValue]
 
     /// A Patient whose id is no NHS number gets only sound terms.
-    static func terms(of patient: JSONObject) -> [Bytes] {
+    static func terms(of patient: JSONObject, _ services: ServiceTerms) -> [Bytes] {
         guard patient["id"]?.string.map(NHSNumber.isValid) == true else {
             return otherSounds(of: patient)
         }
         let details = Demographics(patient)
-        var terms: [Bytes] =
-            PatientIdentity.nominatedPharmacy(of: patient).map { [term(nominating: $0)] } ?? []
+        var terms: [Bytes] = services.value(of: patient).map { [term(ofService: $0)] } ?? []
         guard let born = details.birth.map(bytes) else { return terms }
         terms.reserveCapacity(16)
         for name in details.names {
@@ -67,9 +66,7 @@ enum TraceTerms {
         }
     }
 
-    static func term(nominating pharmacy: String) -> Bytes {
-        start(.pharmacy, Bytes(pharmacy.utf8))
-    }
+    static func term(ofService value: String) -> Bytes { start(.service, value.utf8) }
 
     /// A match has a term in one filter of each list.
     static func filters(for trace: Trace) -> [[TermFilter]] {

@@ -42,7 +42,7 @@ package struct RecoveryHold: Hashable, Sendable {
     package var time: UTCTime
     package var actor: String?
     package var reasons: Set<Reason>
-    /// The NHS number of a prescription or Consent, which may not exist after the recovery.
+    /// The NHS number of a Task or Consent, which may not exist after the recovery.
     package var patient: String?
     /// The ids of the other Patients of a merge.
     package var linked: [String] = []

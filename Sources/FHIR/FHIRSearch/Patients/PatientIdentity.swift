@@ -23,8 +23,8 @@ package struct PatientIdentity: Hashable, Sendable {
     package var held: Set<RecoveryHold.Reason> = []
     /// The Patients that such a change had merged with these.
     package var heldLinks: [String] = []
-    /// An organisation's code.
-    package var nominatedPharmacy: String?
+    /// `ServiceTerms.value` of the survivor.
+    package var serviceValue: String?
     /// In the order of `ids`. It is empty if the records are in another base.
     package var versions: [Revision] = []
     /// Only from another base, and only if they were asked for. Use `PatientRecords.details(of:)`.
@@ -45,8 +45,9 @@ package struct PatientIdentity: Hashable, Sendable {
         let version: Revision
         /// It has every element that affects `PatientIdentity.init` and `successor(of:)`, and may lack the others.
         var members: JSONObject
+        let serviceValue: String?
 
-        init(_ patient: Resource) {
+        init(_ patient: Resource, _ terms: ServiceTerms) {
             (id, version) = (patient.key.id, patient.record.modRevision)
             members = patient.members { stored in
                 var members: JSONObject = stored.parsed(
@@ -58,19 +59,17 @@ package struct PatientIdentity: Hashable, Sendable {
                     members["meta"] = meta.parsed
                 }
                 if let extensions = stored["extension"], extensions.isArray,
-                    let nomination = extensions.first(where: {
-                        $0["url"]?.parsed.string == PatientIdentity.nominationURL
+                    let carried = extensions.first(where: {
+                        $0["url"]?.parsed.string == terms.patientExtension
                     })
                 {
-                    members["extension"] = [nomination.parsed]
+                    members["extension"] = [carried.parsed]
                 }
                 return members
             }
+            serviceValue = terms.value(of: members)
         }
     }
-
-    private static let nominationURL: String =
-        "https://fhir.hl7.org.uk/StructureDefinition/Extension-UKCore-NominatedPharmacy"
 
     /// - Parameter records: the survivor first.
     init(_ records: [Source]) {
@@ -84,19 +83,13 @@ package struct PatientIdentity: Hashable, Sendable {
             Demographics.Confidentiality(survivor) == .invalidated
             || Self.successorLink(in: survivor) != nil
         isDead = Self.isDead(survivor)
-        nominatedPharmacy = Self.nominatedPharmacy(of: survivor)
+        serviceValue = records[0].serviceValue
         versions = records.map { $0.version }
     }
 
     package static func isDead(_ patient: JSONObject) -> Bool {
         if case .bool(true)? = patient["deceasedBoolean"] { return true }
         return patient.index(of: "deceasedDateTime") != nil
-    }
-
-    package static func nominatedPharmacy(of patient: JSONObject) -> String? {
-        patient["extension"]?.array?.first { $0["url"]?.string == nominationURL }?[
-            "valueReference"]?[
-                "identifier"]?["value"]?.string
     }
 
     package static func successorLink(in patient: JSONObject) -> JSONValue? {

@@ -74,7 +74,8 @@ extension PatientRecords {
         if let known = identitiesByPatient[id] { return known }
         let plan = view.plan
         defer { view.plan = plan }
-        guard var records = try patient(id).map({ [PatientIdentity.Source($0)] }) else {
+        guard var records = try patient(id).map({ [PatientIdentity.Source($0, view.serviceTerms)] })
+        else {
             return nil
         }
         func isNew(_ id: String) -> Bool { !records.contains { $0.id == id } }
@@ -82,13 +83,15 @@ extension PatientRecords {
             let next = PatientIdentity.successor(of: records[0].members), isNew(next),
             let found = try patient(next)
         {
-            records.insert(PatientIdentity.Source(found), at: 0)
+            records.insert(PatientIdentity.Source(found, view.serviceTerms), at: 0)
         }
         var number = 0
         while number < records.count {
             let earlier: [Resource] = try predecessors(of: records[number].id)
             if !earlier.isEmpty {
-                records += earlier.filter { isNew($0.key.id) }.map(PatientIdentity.Source.init)
+                records += earlier.filter { isNew($0.key.id) }.map {
+                    PatientIdentity.Source($0, view.serviceTerms)
+                }
             }
             number += 1
             guard records.count <= PatientIdentity.recordsMax else {

@@ -211,10 +211,12 @@ extension SearchView {
         let newest: SearchView
         if ownReader == nil, let partitions {
             newest = try SearchView(
-                partitions, policy: .server(.patientLookup), limits: limits, zone: zone)
+                partitions, policy: .server(.patientLookup), limits: limits, zone: zone,
+                terms: serviceTerms)
         } else {
             newest = try SearchView(
-                presentReader ?? reader, policy: .server(.patientLookup), limits: limits, zone: zone
+                presentReader ?? reader, policy: .server(.patientLookup), limits: limits,
+                zone: zone, terms: serviceTerms
             ) {
                 [definition] _ in
                 definition

@@ -18,7 +18,7 @@ struct AuditEventReport {
     var root: String
     /// Of a patient's app, which gets no network addresses, and only the resources of types that it may read.
     var patientGrant: SMARTGrant?
-    /// Names, organisations and prescription ids would show where a restricted patient lives.
+    /// Names, organisations and the services' ids would show where a restricted patient lives.
     var isRestricted: Bool
     var directory: any OrganisationNames
 

@@ -26,7 +26,7 @@ extension FHIRResponder {
     /// The response to a GET of a facade's `openapi.json`, `_ping` or `metadata`; nil for any other request. They
     /// read no records, so they need neither credentials nor the facade's base.
     ///
-    /// - Parameter namesNoBase: `/fhir-dispensing/metadata` belongs to a base of that name, unless there is none.
+    /// - Parameter namesNoBase: a facade's `/fhir-NAME/metadata` belongs to a base of that name, unless there is none.
     func openAPIResponse(
         to head: RequestHead, from client: any FHIRConnection, namesNoBase: Bool = false
     ) -> ServerResponse? {

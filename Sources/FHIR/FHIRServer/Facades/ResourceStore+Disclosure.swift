@@ -99,7 +99,7 @@ extension ResourceStore {
     package func cite(_ record: Record) { service.audit?.noteRead(record) }
 
     /// Whether the caller may get details from outside the patient's records that could locate the patient, such as the
-    /// address of a pharmacy.
+    /// address of an organisation that serves them.
     package func mayLocate(_ patient: ResolvedPatient) -> Bool {
         restriction(of: patient, under: .standard) == .unrestricted
     }

@@ -234,12 +234,6 @@ package struct ResourceStore: Sendable {
         return ResolvedPatient(identity)
     }
 
-    package func nominations(of pharmacy: String, after cursor: String?) async throws(FHIRFailure)
-        -> Nominations
-    {
-        try await service.db.nominations(of: pharmacy, after: cursor)
-    }
-
     /// `Database.transact`, which passes on the errors of the attempt as they are.
     package func transact<Value>(_ attempt: () async throws -> Value?) async throws -> Value {
         try await service.db.transact(retries: Self.attemptsMax - 1) {

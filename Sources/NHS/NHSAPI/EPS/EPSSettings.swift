@@ -13,6 +13,9 @@ package struct EPSSettings: Sendable {
 
     /// The length of the `RecoveryWindow`.
     package var recoveryHours = 168
+    /// How long a prescription may be overdue before its prescriber is told.
+    package var uncollectedSeconds: Int64 = 7 * 86_400
+    package var urgentUncollectedSeconds: Int64 = 4 * 3_600
     /// Only a sandbox accepts an order that it has not verified.
     package let isSandbox: Bool
     /// The rules whose warnings are refusals.

@@ -74,9 +74,10 @@ extension ResourceStore {
 
     func exceptionStandard(in directory: OrganisationDirectory) -> ExceptionStandard {
         let caller: ServiceCaller = serviceCaller
+        let eps = caller.serviceSettings as? EPSSettings ?? EPSSettings()
         var standard = ExceptionStandard(
-            now: caller.exceptions.now, uncollectedAfter: caller.uncollectedSeconds * 1_000,
-            urgentAfter: caller.urgentUncollectedSeconds * 1_000, directory: directory)
+            now: caller.exceptions.now, uncollectedAfter: eps.uncollectedSeconds * 1_000,
+            urgentAfter: eps.urgentUncollectedSeconds * 1_000, directory: directory)
         standard.withRules = clusterLevel >= .six
         return standard
     }

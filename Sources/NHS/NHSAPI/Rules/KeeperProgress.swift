@@ -43,13 +43,15 @@ struct KeeperProgress: Equatable, Sendable {
 
     static func basis(in reader: RecordReader, _ partition: Partition) throws -> String {
         let settings: DatabaseSettings = partition.db.settings
+        let eps = settings.serviceSettings as? EPSSettings
+        let periods: EPSSettings = eps ?? EPSSettings()
         // A member of release 0.5.0 compares the text with its own.
         let rules: String? =
             partition.records.status.clusterLevel < .six
-            ? nil : (settings.serviceSettings as? EPSSettings)?.releaseBasis
+            ? nil : eps?.releaseBasis
         let request: Revision = try reader.record(ExceptionKey.sweepRequest)?.modRevision ?? .none
         return
-            "\(settings.uncollectedSeconds) \(settings.urgentUncollectedSeconds) \(settings.registryBase ?? "") \(settings.directoryBase ?? "") \(request.rawValue)"
+            "\(periods.uncollectedSeconds) \(periods.urgentUncollectedSeconds) \(settings.registryBase ?? "") \(settings.directoryBase ?? "") \(request.rawValue)"
             + (rules.map { " " + $0 } ?? "")
     }
 

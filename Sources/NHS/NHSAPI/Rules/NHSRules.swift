@@ -10,6 +10,8 @@ import RecordModel
 /// The NHS's rules for the database layer. Create them once for a process: they hold its copy of the directory.
 package final class NHSRules: ServiceRules {
     package let organisations: any OrganisationSource = Organisations()
+    package let terms: ServiceTerms = .nhs
+    package let work: [any PartitionWork.Type] = .nhs
     package let exceptions = ExceptionState()
 
     package init() {}
@@ -29,32 +31,6 @@ extension NHSRules: ConsentRules {
         -> Bool
     {
         Protection.repeats(held, content, as: name)
-    }
-}
-
-extension NHSRules: RetentionRules {
-    package var prescriptionPrefix: String { NHSService.prescriptionPrefix }
-
-    package func finish(ofPrescription task: JSONValue, under key: Bytes, atMilliseconds now: Int64)
-        -> (time: Int64, messages: [Bytes])?
-    {
-        let found: (id: PrescriptionID, steps: [Prescription.Step], end: Int64?)? =
-            Prescription(task: task).map { ($0.id, $0.steps, $0.finishTime(at: now)) }
-            ?? EarlyCancellations(task: task).map {
-                ($0.id, $0.entries.map(\.step), $0.finishTime(at: now))
-            }
-        guard let found, ResourceKey(key)?.id == found.id.taskID, let end = found.end else {
-            return nil
-        }
-        let messages = Set(found.steps.compactMap { $0.request?.bundle })
-        return (end, messages.sorted().map { KeptResource.key("Bundle", $0) })
-    }
-
-    /// Such a receipt is of no request: it keeps a summary's UUID from being used twice.
-    package func isPermanent(receipt: JSONValue, under key: Bytes) -> Bool {
-        guard let digest = receipt["digest"]?.string else { return false }
-        return receipt["id"]?.string?.hasPrefix("scr-") == true
-            && key == ReplayedRecords.receiptPrefix + digest.utf8
     }
 }
 

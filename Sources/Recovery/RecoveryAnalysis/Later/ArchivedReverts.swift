@@ -1,4 +1,5 @@
 import FHIRSearch
+import NHSRecords
 import Primitives
 import RecordModel
 
@@ -34,7 +35,9 @@ package struct ArchivedReverts {
 
     package mutating func take(_ transaction: ArchivedTransaction, isExcluded: Bool) {
         for change in transaction.changes where change.after.authorship.kind == .revert {
-            if transaction.keyspace.isFHIR, ReplayedRecords.isDerived(change.after.key) { continue }
+            if transaction.keyspace.isFHIR, ReplayedRecords.isDerived(change.after.key, .nhs) {
+                continue
+            }
             if !isExcluded { isAnyReplayed = true }
             if let before = change.before, Authorship.Origin(before).time > start,
                 exclusions.excludes(before, in: change.group ?? transaction.keyspace)

@@ -4,6 +4,7 @@ import Cryptography
 import FHIRCore
 import FHIRSearch
 import Foundation
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -112,17 +113,18 @@ package final class GroupBuilder {
             )
         }
         return (
-            Reindexing.index(restoring: parameters ?? [], zone: zone ?? .utc), use
+            Reindexing.index(restoring: parameters ?? [], .nhs, zone: zone ?? .utc), use
         )
     }
 
     /// nil unless the archived definition gives the terms that the restored base needs.
     private func index(matching definition: Bytes, _ parameters: [Record]?) -> ShardLoader.Index? {
-        guard let archived = IndexDefinition(decoding: definition), archived.zone.name == zoneName
+        guard let archived = IndexDefinition(decoding: definition, .nhs),
+            archived.zone.name == zoneName
         else { return nil }
         // With the point's rules for the zone, machines with different zone databases build the same rows.
         let index =
-            parameters.map { Reindexing.index(restoring: $0, zone: archived.zone) }
+            parameters.map { Reindexing.index(restoring: $0, .nhs, zone: archived.zone) }
             ?? Reindexing.index(of: archived)
         return index.generation == archived.generation ? index : nil
     }

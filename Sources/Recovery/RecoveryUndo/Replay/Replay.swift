@@ -1,6 +1,7 @@
 import BackupRepository
 import Cryptography
 import FHIRSearch
+import NHSRecords
 import Primitives
 import RecordModel
 import RecoveryAnalysis
@@ -269,7 +270,7 @@ package final class Replay {
         guard keyspace != .system,
             !keyspace.isFHIR
                 || !transaction.changes.allSatisfy({
-                    ReplayedRecords.isDerived($0.after.key) || $0.after.isByRetention
+                    ReplayedRecords.isDerived($0.after.key, .nhs) || $0.after.isByRetention
                 })
         else { return .bookkeeping }
         guard !transaction.changes.allSatisfy(\.isLeased) else { return .leased }

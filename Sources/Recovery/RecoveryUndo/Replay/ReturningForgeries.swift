@@ -1,4 +1,5 @@
 import FHIRSearch
+import NHSRecords
 import Primitives
 import RecordModel
 import RecoveryAnalysis
@@ -33,7 +34,7 @@ final class ReturningForgeries {
             )
             for change in transaction.changes
             where excluded || change.after.authorship.kind == .revert {
-                if base.isFHIR, ReplayedRecords.isDerived(change.after.key) { continue }
+                if base.isFHIR, ReplayedRecords.isDerived(change.after.key, .nhs) { continue }
                 var writer: ByteWriter = ByteWriter()
                 writer.write(index)
                 writer.write(UInt8(excluded ? 1 : 0))

@@ -4,6 +4,7 @@ import HTTPTypes
 import JSON
 import NHSAPI
 import NHSRecords
+import NHSStore
 import RecordModel
 import Testing
 
@@ -115,8 +116,8 @@ import Testing
             let task = try await admin.get("\(bases.records)Task/\(id.taskID)").body
             let last = try #require(EarlyCancellations(task: task)?.entries.last?.step.time)
             let removed: [Int?] = [365, 366].map { (days: Int64) in
-                NHSRules().finish(
-                    ofPrescription: task, under: KeptResource.key("Task", id.taskID),
+                NHSRetention.finish(
+                    of: task, under: KeptResource.key("Task", id.taskID),
                     atMilliseconds: last + days * 86_400_000)?.messages.count
             }
             #expect(removed == [nil, EarlyCancellations.countMax])

@@ -97,7 +97,7 @@ private struct Situation {
 
     var identity: PatientIdentity {
         var identity = PatientIdentity(ids: ["P"])
-        identity.nominatedPharmacy = nomination == .kept ? "B" : nomination == .removed ? nil : "A"
+        identity.serviceValue = nomination == .kept ? "B" : nomination == .removed ? nil : "A"
         (identity.isDead, identity.isInvalidated) = (patient == .dead, patient == .invalidated)
         return identity
     }

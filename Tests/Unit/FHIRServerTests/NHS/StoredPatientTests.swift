@@ -128,7 +128,9 @@ import Testing
             let (lazy, parsed) = (resource(text, .index), resource(text, .tree))
             #expect((lazy == nil) == (parsed == nil), comment)
             guard let lazy, let parsed else { return }
-            let (found, expected) = (PatientIdentity.Source(lazy), PatientIdentity.Source(parsed))
+            let (found, expected) = (
+                PatientIdentity.Source(lazy, .nhs), PatientIdentity.Source(parsed, .nhs)
+            )
             #expect(PatientIdentity([found]) == PatientIdentity([expected]), comment)
             #expect(
                 PatientIdentity.successor(of: found.members)
@@ -152,7 +154,8 @@ import Testing
                     return nil
                 }
                 #expect(
-                    PatientIdentity([PatientIdentity.Source(patient)]).nominatedPharmacy == "FA001")
+                    PatientIdentity([PatientIdentity.Source(patient, .nhs)]).nominatedPharmacy
+                        == "FA001")
                 #expect(PatientMentions.areOnlyItself(inPatient: stored))
                 return PatientView.text(ofUnrestricted: stored, version: 7)
             }

@@ -106,14 +106,14 @@ import Testing
                         var changes = transaction.changes
                         changes[index].after.kind = .put(record)
                         let outcome = try await db.replay([
-                            #require(ReplayedTransaction(changes, isTrusted: false))
+                            #require(ReplayedTransaction(changes, .nhs, isTrusted: false))
                         ])
                         #expect("\(outcome)".contains("is untrusted"), "\(forgery): \(outcome)")
                     }
                 }
                 #expect(
                     try await db.replay([
-                        #require(ReplayedTransaction(transaction.changes, isTrusted: false))
+                        #require(ReplayedTransaction(transaction.changes, .nhs, isTrusted: false))
                     ]) == [.replayed])
             }
             #expect(forgeries.map(\.old) == [])
@@ -141,7 +141,8 @@ import Testing
                     )
                 }
                 let transaction = try #require(
-                    ReplayedTransaction([.init(before: nil, after: version)], isTrusted: isTrusted))
+                    ReplayedTransaction(
+                        [.init(before: nil, after: version)], .nhs, isTrusted: isTrusted))
                 return "\(try await archive.groups[0].db.replay([transaction])[0])"
             }
             #expect(try await replay("Patient/a", "'active':'yes'").hasPrefix("setAside"))

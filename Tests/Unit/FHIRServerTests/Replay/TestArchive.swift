@@ -47,7 +47,8 @@ struct TestArchive {
                 parts.append(Transaction(group: group, changes: part))
             }
         }
-        for part in parts where !part.changes.allSatisfy({ ReplayedRecords.isDerived($0.key) }) {
+        for part in parts
+        where !part.changes.allSatisfy({ ReplayedRecords.isDerived($0.key, .nhs) }) {
             if let nonce = part.changes[0].after.transaction?.nonce,
                 let index = transactions.firstIndex(where: {
                     $0.changes[0].after.transaction?.nonce == nonce
@@ -72,7 +73,7 @@ struct TestArchive {
             try await db.placeHolds(holds, in: db.replica.number)
             var undoing: [Bytes: RecordModel.Operation] = [:]
             for change in own.flatMap(\.changes)
-            where includes(change.name) && !ReplayedRecords.isDerived(change.key) {
+            where includes(change.name) && !ReplayedRecords.isDerived(change.key, .nhs) {
                 let earlier = try reader.record(change.key, at: starts[number])
                 guard try reader.record(change.key)?.value != earlier?.value else { continue }
                 undoing[change.key] =
@@ -105,7 +106,7 @@ struct TestArchive {
             for start in stride(from: 0, to: indices.count, by: batch) {
                 let part = indices[start...].prefix(batch)
                 let sent = part.compactMap {
-                    ReplayedTransaction(transactions[$0].changes, isTrusted: isTrusted)
+                    ReplayedTransaction(transactions[$0].changes, .nhs, isTrusted: isTrusted)
                 }
                 outcomes.merge(zip(part, try await db.replay(sent, options))) { $1 }
             }

@@ -50,7 +50,7 @@ struct LookupCall: PartitionCall {
                         ?? partition.caches.makeView(
                             state.reader, policy: .server(.partitionLookup), at: state.revision,
                             in: state, limits: partition.db.limits.search,
-                            zone: partition.db.settings.zone)
+                            zone: partition.db.settings.zone, terms: partition.db.serviceTerms)
                     made.parsed = parsed
                     view = made
                     return made

@@ -7,16 +7,25 @@ import RecordModel
 protocol PartitionCall: WireValue {
     associatedtype Reply: WireValue
     static var kind: PartitionCallKind { get }
+    /// On the wire.
+    static var number: Int { get }
     func run(on partition: Partition) async throws -> Reply
 }
 
+extension PartitionCall {
+    static var number: Int { kind.rawValue }
+}
+
+/// The services' `PartitionWork` has the numbers 15 and 31.
 enum PartitionCallKind: Int {
     case lookups = 1
     case search, history, write, expunge, scan, definitions, reindex, publish
     case startExport, exportJob, exportChunk, cancelExport
-    case identities, nominations, holds, probes, undoneTime, part
+    case identities
+    case holds = 16
+    case probes, undoneTime, part
     case joins = 30
-    case queue, notes
+    case notes = 32
     case detailedIdentities = 45
     case service = 50
     case review = 55
@@ -45,9 +54,7 @@ enum PartitionCallKind: Int {
         case .cancelExport: CancelExportCall.self
         case .identities: IdentityCall.self
         case .detailedIdentities: DetailedIdentityCall.self
-        case .nominations: NominationsCall.self
         case .probes: ProbeCall.self
-        case .queue: QueueCall.self
         case .notes: NoteCall.self
         case .service: ServiceCall.self
         case .ownedRecord: OwnedRecordCall.self

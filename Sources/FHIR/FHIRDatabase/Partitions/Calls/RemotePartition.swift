@@ -22,7 +22,7 @@ package struct RemotePartition {
         var wire = ByteWriter()
         wire.put(
             base, Int(truncatingIfNeeded: incarnation), number, access,
-            snapshot, Call.kind.rawValue, call)
+            snapshot, Call.number, call)
         let request = wire.bytes
         let outcome = await Failover.run(over: members) { member throws(RPCClientError) in
             try await member(request)
@@ -73,8 +73,12 @@ package func servePartitionCall(
         var replica = await db.replica(of: partition)
     else { return nil }
     replica.snapshot = try wire.take()
-    guard let kind = PartitionCallKind(rawValue: try wire.take()) else { throw wire.invalid }
-    let call = try kind.type.init(from: &wire)
+    let number: Int = try wire.take()
+    guard
+        let type = PartitionCallKind(rawValue: number)?.type
+            ?? settings.rules.work.first(where: { $0.number == number })?.callType
+    else { throw wire.invalid }
+    let call = try type.init(from: &wire)
     try wire.expectEnd()
 
     func reply(to call: some PartitionCall) async -> Bytes {

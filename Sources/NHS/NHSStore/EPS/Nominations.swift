@@ -1,9 +1,11 @@
 import FHIRCore
-import FHIRPath
+import FHIRDatabase
+import FHIRSearch
+import FHIRServer
 import FHIRValidation
-import JSON
 import Primitives
 import RecordModel
+import RecordStore
 
 /// One page of the patients who nominate a pharmacy in the registry, in the order in which their records were last written.
 package struct Nominations: Sendable {
@@ -14,14 +16,14 @@ package struct Nominations: Sendable {
     package var cursor: String?
     package var hasMore: Bool
 
-    package init(numbers: [String] = [], cursor: String? = nil, hasMore: Bool = false) {
+    init(numbers: [String] = [], cursor: String? = nil, hasMore: Bool = false) {
         (self.numbers, self.cursor, self.hasMore) = (numbers, cursor, hasMore)
     }
 
     /// Joins whole pages of the partitions, as many as make one page.
     ///
     /// - Parameter cursors: those that the pages started after.
-    package init(joining pages: [Nominations], after cursors: [String]) {
+    init(joining pages: [Nominations], after cursors: [String]) {
         self.init()
         var cursors = cursors
         for (index, page) in pages.enumerated() {
@@ -35,16 +37,16 @@ package struct Nominations: Sendable {
     }
 
     /// Each partition's part of a joined cursor. An empty one starts at the beginning.
-    package static func cursors(in joined: String?, count: Int) -> [String] {
+    static func cursors(in joined: String?, count: Int) -> [String] {
         let parts = (joined ?? "").split(separator: ";", omittingEmptySubsequences: false)
         return parts.count == count ? parts.map(String.init) : Array(repeating: "", count: count)
     }
 
     /// - Parameter cursor: one from another base, or from before a restore or move, starts at the beginning.
-    package init(of pharmacy: String, after cursor: String?, base: String, in view: SearchView)
+    init(of pharmacy: String, after cursor: String?, base: String, in view: SearchView)
         throws
     {
-        let epoch: Bytes = try PartitionLayout.epoch(of: view.reader) ?? []
+        let epoch: Bytes = try Partition.epoch(of: view.reader) ?? []
         let history = String(fingerprint(Bytes("\(base) ".utf8) + epoch), radix: 16)
         var start: VersionPosition?
         if let fields = cursor?.split(separator: " "), fields.count == 3, fields[0] == history,
@@ -53,9 +55,7 @@ package struct Nominations: Sendable {
         {
             start = VersionPosition(revision: Revision(revision), subRevision: subRevision)
         }
-        let nominates = Criterion(
-            matches: { $0.node.json.object.flatMap(PatientIdentity.nominatedPharmacy) == pharmacy },
-            filters: [.exact(TraceTerms.term(nominating: pharmacy), isExact: true)])
+        let nominates: Criterion = view.serviceTerms.criterion(value: pharmacy)
         let found = try view.find(
             "Patient", [nominates, .inOwnPartition], after: start, limit: Self.pageCount)
         self.init(
