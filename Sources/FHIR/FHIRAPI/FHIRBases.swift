@@ -136,6 +136,14 @@ package final class FHIRBases: FHIRBaseDirectory {
         return found
     }
 
+    package var systemRecords: (any RecordService)? {
+        StoreRecordService(store: store, keyspace: .system)
+    }
+
+    package func lacksMajority(_ name: String) -> Bool {
+        KeyspaceID(name: name).flatMap(store.availability)?.hasMajority == false
+    }
+
     /// For a search of the audit log, which has been authorized.
     package func patients(
         in keyspace: KeyspaceID, matching request: Spine_V1_FindPatientsRequest,
@@ -199,10 +207,6 @@ package final class FHIRBases: FHIRBaseDirectory {
     private func locate(partition: KeyspaceID, of incarnation: UInt64, confirming: Bool) async
         -> PartitionedBase.Location
     {
-        // A request would wait for a leader in vain, and keep those for other partitions waiting.
-        if store.availability(of: partition)?.hasMajority == false {
-            return .unavailable(reason: "it has no majority")
-        }
         let gone = PartitionedBase.Location.unavailable(reason: "it has been moved or deleted")
         switch await locate(partition, confirming: confirming) {
         case .here:
@@ -285,6 +289,8 @@ package final class FHIRBases: FHIRBaseDirectory {
                     ?? .unavailable(reason: "this node is stopping")
             } clockLag: { [store] in
                 store.clockLag
+            } lacksMajority: { [store] in
+                store.availability(of: groups[$0 - 1])?.hasMajority == false
             }
             bases[keyspace] = base
             return base

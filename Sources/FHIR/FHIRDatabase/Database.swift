@@ -61,6 +61,10 @@ package struct Database: Sendable {
     private var principal: Principal
     private var budgets: Budgets?
     var holdMode = HoldMode.enforced
+    /// Set within a `WitnessedCall`.
+    var witnessedIndex: Int?
+    /// Its views read a partition that has no majority through `IdentityWitness`.
+    var usesWitness = false
 
     package init(
         records: any RecordService, settings: DatabaseSettings, for access: FHIRAccess,

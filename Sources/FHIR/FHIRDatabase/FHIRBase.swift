@@ -73,8 +73,19 @@ package protocol FHIRBaseDirectory: Sendable {
     ///   - name: from the request's path, unchecked.
     ///   - confirming: a location other than `here` must be up to date, because an earlier one may have been stale.
     func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation
+
+    /// Whether this member knows that a plain base has no majority.
+    func lacksMajority(_ name: String) -> Bool
+
+    /// Keyspace `system`, without access control; nil outside a cluster.
+    var systemRecords: (any RecordService)? { get }
     /// The names of all bases, each with that of the base which was moved into it, if one was.
     var formerNames: [String: String?] { get }
+}
+
+extension FHIRBaseDirectory {
+    package func lacksMajority(_ name: String) -> Bool { false }
+    package var systemRecords: (any RecordService)? { nil }
 }
 
 package enum FHIRBaseLocation: Sendable {

@@ -11,10 +11,12 @@ package enum ReplayedRecords {
 
     private static let derivedPrefixes: [String] = [
         "$fence/", "$at/", "$also/", "$owner/", "$subscription/", "$export/",
-        "$recent/", "$removing/", "$spent/",
+        "$recent/", "$removing/", "$spent/", "$identity/", "$merged/",
     ]
     private static let derivedKeys: Set<Bytes> = Set(
-        ["$unique", "$definitions", "$published", "$directory"].map { Bytes($0.utf8) })
+        ["$unique", "$definitions", "$published", "$directory", "$identities"].map {
+            Bytes($0.utf8)
+        })
     private static let referenceStart = Bytes(#""reference":""#.utf8)
 
     /// The server writes the key again as it needs it, so it is neither replayed nor compared.

@@ -93,6 +93,8 @@ package final class Screen {
             in: .prefix(Term.make(security.id, .token, "V".utf8, "")), descending: false)
         let found =
             try labelled.next() != nil || !view.unindexed(prefix: Bytes("Patient/".utf8)).isEmpty
+            || !view.reader.query(PatientRecords.query(for: [IdentityRecord.hiddenTerm], limit: 1))
+                .records.isEmpty
         hidesNames = found
         return found
     }

@@ -9,6 +9,7 @@ package final class StateMemo: Sendable {
     private let mark: DigestMark
     private let generation: UInt64
     private let holds = Mutex<HoldMarker??>(.none)
+    private let identities = Mutex<Bool?>(nil)
     /// Each is empty, or the prefix of a type.
     private let indexedPrefixes = Mutex<[Bytes]>([])
 
@@ -30,6 +31,14 @@ package final class StateMemo: Sendable {
         if let known = holds.withLock({ $0 }) { return known }
         let found = try HoldMarker(in: reader)
         holds.withLock { $0 = .some(found) }
+        return found
+    }
+
+    func hasAllIdentities(_ reader: RecordReader) throws -> Bool {
+        let isShared: Bool = reader.cut == nil && describes(reader)
+        if isShared, let known = identities.withLock({ $0 }) { return known }
+        let found: Bool = try IdentityRecord.areComplete(in: reader)
+        if isShared { identities.withLock { $0 = found } }
         return found
     }
 

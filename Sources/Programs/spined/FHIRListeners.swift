@@ -159,6 +159,12 @@ struct FHIRListeners {
                 await DirectoryBuilder(records: records, settings: settings.database).run(
                     logger: logger)
             }()
+            let identities = IdentityBuilder(records: records, settings: settings.database)
+            async let recording: Void = { [logger] in await identities.run(logger: logger) }()
+            async let witnessing: Void = { [logger] in
+                await IdentityWitness.run(
+                    records: records, settings: settings.database, logger: logger)
+            }()
             let sweeper = RetentionSweeper(
                 records: records, settings: settings.database, logger: logger)
             async let sweeping: Void = sweeper.run()
@@ -173,7 +179,7 @@ struct FHIRListeners {
             await SubscriptionDispatcher(
                 records: records, settings: settings, client: client, logger: logger
             ).run()
-            _ = await (indexing, publishing, sweeping, keeping, monitoring)
+            _ = await (indexing, publishing, recording, witnessing, sweeping, keeping, monitoring)
         }
     }
 

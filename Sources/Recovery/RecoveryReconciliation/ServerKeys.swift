@@ -11,12 +11,13 @@ package enum ServerKeys {
     private static let holdPrefix = Bytes("$hold/".utf8)
     private static let prefixes: [Bytes] =
         [
-            "$also/", "$at/", "$exceptions/", "$export/", "$fence/", "$nhs-numbers/",
+            "$also/", "$at/", "$exceptions/", "$export/", "$fence/", "$identity/", "$merged/",
+            "$nhs-numbers/",
             "$nominations/", "$owner/",
             "$recent/", "$removing/", "$request/", "$revoked/", "$spent/", "$subscription/",
         ].map { Bytes($0.utf8) } + [holdPrefix]
     private static let keys: [Bytes] = [
-        "$definitions", "$directory", "$holds", "$patients", "$published", "$unique",
+        "$definitions", "$directory", "$holds", "$identities", "$patients", "$published", "$unique",
     ].map { Bytes($0.utf8) }
 
     package static func contains(_ key: ArraySlice<UInt8>, in group: KeyspaceID) -> Bool {

@@ -4,6 +4,7 @@ import FHIRServer
 import HTTPTypes
 import JSON
 import Synchronization
+import RecordModel
 import Testing
 
 @Suite struct RecordPolicyTests {
@@ -192,10 +193,12 @@ import Testing
             }
             try await admin.store(
                 "Patient/a \(link("r"))\nPatient/b \(link("u"))\nPatient/c \(link("u"))")
+            // Without identity records, a deletion would separate.
+            admin.setClusterLevel(.five)
+            try await admin.expect("422 DELETE Patient/r\n422 DELETE Patient/a")
+            admin.setClusterLevel(.six)
             try await admin.expect(
                 """
-                422 DELETE Patient/r
-                422 DELETE Patient/a
                 422 PUT Patient/b {'resourceType':'Patient','id':'b'}
                 422 PATCH Patient/b [{'op':'add','path':'/deceasedBoolean','value':true}]
                 422 PATCH Patient/u [{'op':'add','path':'/meta','value':{'security':[{'code':'r'}]}}]
@@ -208,7 +211,7 @@ import Testing
                 """)
             for (line, separates) in [
                 ("PATCH Patient/b [{'op':'remove','path':'/link'}]", true),
-                ("DELETE Patient/c", true), ("DELETE Patient/a", false),
+                ("DELETE Patient/c", false), ("DELETE Patient/a", false),
             ] {
                 let reply = try await admin.run(line)
                 #expect(reply.status / 100 == 2, "\(line)")

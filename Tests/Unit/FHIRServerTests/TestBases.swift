@@ -19,6 +19,8 @@ enum ServiceLayout: CaseIterable, Sendable {
 final class TestBases: FHIRBaseDirectory {
     let isPDSLost = Mutex(false)
     let isSecondLost = Mutex(false)
+    let system = Mutex<TestRecordService?>(nil)
+    var systemRecords: (any RecordService)? { system.withLock { $0 } }
     /// The name of the base of EPS, the SCR and the NRL.
     let name: String
     private let all = Mutex<[String: FHIRBase]>([:])

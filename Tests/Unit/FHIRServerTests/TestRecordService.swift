@@ -49,6 +49,10 @@ final class TestRecordService: RecordService {
     private let beforeWrite: @Sendable (Command.Body) async -> Void
     /// Each runs once: before the next `read`, and when a call next waits for a lock.
     let beforeRead = Mutex<(@Sendable () async -> Void)?>(nil)
+    /// Without one, linearizable reads fail.
+    let hasMajority = Atomic(true)
+    /// Reads see this earlier state.
+    let lagging = Mutex<RecordReader?>(nil)
     let whenLocked = Mutex<(@Sendable () async -> Void)?>(nil)
 
     init(
@@ -278,7 +282,10 @@ final class TestRecordService: RecordService {
     ) throws(RecordServiceError) -> Value {
         if isRound { state.withLock { $0.readRounds += 1 } }
         try checkFailure()
-        guard let reader = try? store.makeReader() else {
+        if isRound, !hasMajority.load(ordering: .relaxed) {
+            throw .unavailable(reason: "no majority")
+        }
+        guard let reader = lagging.withLock({ $0 }) ?? (try? store.makeReader()) else {
             throw .unavailable(reason: "the store failed")
         }
         do {

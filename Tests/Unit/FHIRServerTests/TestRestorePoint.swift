@@ -53,6 +53,7 @@ struct TestRestorePoint {
                     to: index,
                     keeping: keys.filter {
                         ReplayedRecords.isDerived($0, .nhs) && !$0.starts(with: ExceptionKey.prefix)
+                            && !$0.starts(with: "$identit".utf8)
                     }.compactMap { try reader.record($0) })
             }
             let holds = transactions.values.flatMap {

@@ -25,6 +25,7 @@ extension Database {
         ) {
             let puts: [PutRequest] = own.map(\.put)
             try await change(own, in: holder, by: (puts + [marker]).map { .put($0) })
+            try await IdentityWitness(ofOwn: self)?.confirm([holder], of: self)
         }
         // A read may not reach its patient's partition, so every partition tells it to look there.
         guard layout.count > 1, holds.contains(where: { $0.mark != nil && $0.mark != .mergeWrite })

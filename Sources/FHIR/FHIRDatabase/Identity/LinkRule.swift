@@ -1,6 +1,7 @@
 import AccessModel
 import FHIRCore
 import FHIRSearch
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -21,11 +22,14 @@ struct LinkRule: Sendable {
 
     /// Adds a warning and the marks for each write that separates a person's records.
     ///
-    /// - Parameter stored: the versions that the resources replace, with at least their links and deaths.
+    /// - Parameter stored: the versions that the resources replace, or the facts that deleted ones have left, with at least
+    ///   their links and deaths.
     /// - Throws: `brokenRule` if a person would have too many records. Under an enforced policy, also for a separation that lifts a
     ///   restriction or may be an accident, and for a death that no service would see.
     func check(_ writes: inout WriteSet, stored: [Bytes: JSONObject]) async throws(FHIRFailure) {
-        var changes: [Change] = writes.deletions.compactMap { key in
+        // An identity record keeps a deleted Patient's link.
+        let separating: [Bytes] = db.clusterLevel < .six ? writes.deletions : []
+        var changes: [Change] = separating.compactMap { key in
             ResourceKey(key).flatMap {
                 $0.type == "Patient" ? Change(key: key, id: $0.id, isDeletion: true) : nil
             }
@@ -36,6 +40,16 @@ struct LinkRule: Sendable {
                 before: stored[resource.key].flatMap(PatientIdentity.successor),
                 after: PatientIdentity.successor(of: resource.tree),
                 isBlind: resource.keepsLabels && !resource.wasRead)
+            if change.isBlind, isEnforced, change.after == nil,
+                stored[resource.key].map(PatientIdentity.isDead) == true,
+                !PatientIdentity.isDead(resource.tree), db.services.has(.registry),
+                NHSNumber.isValid(change.id)
+            {
+                throw resource.located(
+                    PatientMerge.refusal(
+                        "Patient/\(change.id) is recorded as dead, and this would remove that. Keep the death, or correct it "
+                            + "in an update with If-Match"))
+            }
             if change.before != change.after {
                 changes.append(change)
             } else if let next = change.after {

@@ -86,7 +86,11 @@ package struct PatientMerge: Sendable {
         guard let stored = try view.patientRecords.patient(id),
             let person = try view.patientRecords.identity(ofPatient: id)
         else {
-            throw FHIRFailure(.brokenRule, .notFound, "Patient/\(id) does not exist")
+            let advice: String =
+                try view.patientRecords.remainingFacts(of: id) == nil
+                ? ""
+                : ". Its labels, link and death are still in force. To change them, first store it again with them"
+            throw FHIRFailure(.brokenRule, .notFound, "Patient/\(id) does not exist" + advice)
         }
         return Side(stored: stored, shown: try db.instance("Patient", id, in: view), person: person)
     }

@@ -14,15 +14,27 @@ struct RemoteRegistry: Sendable {
         (self.db, owner, name) = (db, remote.owner, remote.base)
     }
 
-    /// One linearizable read.
+    /// One read, which sees every acknowledged change of an identity.
     ///
     /// - Throws: `unavailable` if the registry's base does not respond.
     func identities(of numbers: Set<String>, withDetails: Bool = false) async throws(FHIRFailure)
         -> RegistryReads.Known
     {
         let call = IdentityCall(numbers: Array(numbers))
-        let found: RegistryReads.Known =
-            try await withDetails ? send(DetailedIdentityCall(plain: call)).known : send(call)
+        let found: RegistryReads.Known
+        do throws(FHIRFailure) {
+            // A read would wait for a leader in vain.
+            if name != FHIRBase.builtInName, db.bases?.lacksMajority(name) == true {
+                throw FHIRFailure(.unavailable(reason: "\(failing) \(name): it has no majority"))
+            }
+            found =
+                try await withDetails ? send(DetailedIdentityCall(plain: call)).known : send(call)
+        } catch {
+            guard error.isTransient, let witness = IdentityWitness(of: name, in: db) else {
+                throw error
+            }
+            found = try await identities(DetailedIdentityCall(plain: call), witness, after: error)
+        }
         guard db.holdMode == .passed else { return found }
         return found.mapValues { identity in
             var stored = identity
@@ -32,10 +44,32 @@ struct RemoteRegistry: Sendable {
         }
     }
 
+    /// From the replicas that remain.
+    private func identities(
+        _ call: DetailedIdentityCall, _ witness: IdentityWitness, after failure: FHIRFailure
+    )
+        async throws(FHIRFailure) -> RegistryReads.Known
+    {
+        let whole: WitnessedCall<DetailedIdentityCall>
+        do { whole = try await witness.witnessed(call, in: PartitionLayout.first) } catch {
+            throw failure
+        }
+        let found: RegistryReads.Known = try await db.send(whole, toBase: name, failing: failing) {
+            base throws(FHIRFailure) in
+            guard !base.hasWholeViews else { return try await base.replica.run(whole) }
+            var partitioned: Database = base
+            partitioned.usesWitness = true
+            return try await partitioned.replica.run(call)
+        }.known
+        // A registration is not witnessed, so a replica may lack it.
+        guard call.plain.numbers.allSatisfy({ (found[$0] ?? nil) != nil }) else { throw failure }
+        return found
+    }
+
+    private var failing: String { "the patient cannot be checked in \(owner.name)'s base" }
+
     func send<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
-        try await db.send(
-            call, toBase: name, failing: "the patient cannot be checked in \(owner.name)'s base"
-        ) {
+        try await db.send(call, toBase: name, failing: failing) {
             base throws(FHIRFailure) in try await base.replica.run(call)
         }
     }
@@ -98,7 +132,8 @@ struct IdentityCall: PartitionCall {
     func run(in db: Database, withDetails: Bool = false) async throws(FHIRFailure)
         -> RegistryReads.Known
     {
-        try await db.withView(isOptimistic: true) { view in
+        // One moment of all partitions would need their leaders. Each that has one is still read linearizably.
+        try await db.withView(linearizable: !db.usesWitness, isOptimistic: true) { view in
             try numbers.reduce(into: RegistryReads.Known()) { known, number in
                 var identity = try view.patientRecords.identity(ofPatient: number)
                 identity?.versions = []

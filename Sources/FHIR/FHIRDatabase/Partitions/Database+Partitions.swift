@@ -27,7 +27,7 @@ extension Database {
         guard let base = settings.partitioned else { return try await replica.run(call) }
         var reason = "no member serves it"
         for confirming in [false, true] {
-            switch await base.locate(partition, confirming) {
+            switch await base.locate(partition, confirming, for: Call.kind) {
             case .here(let records, let caches):
                 return try await Partition(
                     db: self, number: partition, records: records, caches: caches,

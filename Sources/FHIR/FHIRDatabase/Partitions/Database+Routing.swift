@@ -20,9 +20,10 @@ extension Database {
     var definitionLease: DefinitionLease? { settings.partitioned?.definitions }
 
     /// This member's replica of a partition; nil if it has none.
-    func replica(of partition: Int) async -> Partition? {
+    func replica(of partition: Int, for kind: PartitionCallKind? = nil) async -> Partition? {
         guard let base = settings.partitioned else { return replica }
-        guard case .here(let records, let caches) = await base.locate(partition, true) else {
+        guard case .here(let records, let caches) = await base.locate(partition, true, for: kind)
+        else {
             return nil
         }
         return Partition(db: self, number: partition, records: records, caches: caches)

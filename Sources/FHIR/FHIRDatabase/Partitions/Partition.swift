@@ -68,6 +68,7 @@ package struct Partition: Sendable {
         linearizable: Bool, whileClosed: Bool = false, on loop: (any EventLoop)?,
         _ body: @escaping @Sendable (RecordReader) throws -> Int
     ) async throws(FHIRFailure) {
+        if let index = db.witnessedIndex { return try await read(since: index, body) }
         let mustServe =
             linearizable && !whileClosed && (!isWholeBase || db.settings.isCalled)
         let attempt: BriefRead = { reader throws(RecordReadFailure) in

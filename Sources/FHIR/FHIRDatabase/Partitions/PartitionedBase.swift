@@ -27,7 +27,8 @@ package final class PartitionedBase: Sendable {
 
     package let incarnation: UInt64
     package let layout: PartitionLayout
-    package let locate: Locator
+    private let locator: Locator
+    private let lacksMajority: @Sendable (_ partition: Int) -> Bool
     private let transport: @Sendable () -> any GroupTransport
     let clockLag: @Sendable () -> Int
     /// The name in `ShardMap.movedFrom`.
@@ -44,12 +45,24 @@ package final class PartitionedBase: Sendable {
     package init(
         partitions: Int, incarnation: UInt64, definitionLease: Duration = .milliseconds(250),
         groups: @escaping @Sendable () -> any GroupTransport, locate: @escaping Locator,
-        clockLag: @escaping @Sendable () -> Int = { 0 }
+        clockLag: @escaping @Sendable () -> Int = { 0 },
+        lacksMajority: @escaping @Sendable (_ partition: Int) -> Bool = { _ in false }
     ) {
-        (self.incarnation, self.locate, transport) = (incarnation, locate, groups)
+        (self.incarnation, locator, transport) = (incarnation, locate, groups)
+        self.lacksMajority = lacksMajority
         self.clockLag = clockLag
         layout = PartitionLayout(count: partitions)
         definitions = DefinitionLease(lease: definitionLease)
+    }
+
+    func locate(_ partition: Int, _ confirming: Bool, for kind: PartitionCallKind? = nil) async
+        -> Location
+    {
+        // A request would wait for a leader in vain, and keep those for other partitions waiting.
+        if kind != .witnessedLookups, lacksMajority(partition) {
+            return .unavailable(reason: "it has no majority")
+        }
+        return await locator(partition, confirming)
     }
 
     /// The partitions by number, with the current `FHIRCaller` as the author of writes.

@@ -68,12 +68,18 @@ extension PolicyCheck {
             ?? newest.flatMap {
                 try view.lastVersion(of: change.key, before: $0.modRevision)?.content
             }
-        let before = last.flatMap { record in
+        var before = last.flatMap { record in
             ResourceKey(record.key).map {
                 Filing(
                     Resource.parse(record.value, as: $0, revision: record.modRevision)
                         ?? JSONObject(["resourceType": .string($0.type), "id": .string($0.id)]))
             }
+        }
+        if before == nil, !isNew, let patient = change.resource, patient.type == "Patient",
+            var facts = try view.patientRecords.remainingFacts(of: patient.id)
+        {
+            (facts["resourceType"], facts["id"]) = ("Patient", .string(patient.id))
+            before = Filing(facts)
         }
         let after = change.resource?.filing
         var facts = try before.map { try self.facts(of: $0, in: view) } ?? RecordPolicy.Facts()

@@ -306,8 +306,9 @@ struct ViewRunner: Sendable {
                     lookups: $0.map { widened($0.lookup) },
                     revision: isNewest ? nil : rounds.snapshot.revisions[$0[0].partition])
             }
-            for (partition, result) in try await db.call(
-                calls, at: isNewest ? PartitionSnapshot() : rounds.snapshot)
+            let snapshot: PartitionSnapshot = isNewest ? PartitionSnapshot() : rounds.snapshot
+            for (partition, result) in try await db.usesWitness
+                ? db.callWithWitness(calls, at: snapshot) : db.call(calls, at: snapshot)
             {
                 if !isNewest { rounds.snapshot.add(result.revision, result.reading, of: partition) }
                 for (request, reply) in zip(requests[partition] ?? [], result.replies) {

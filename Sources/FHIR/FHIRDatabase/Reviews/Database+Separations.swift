@@ -55,8 +55,8 @@ extension Database {
 
     /// The marks of step 1 for an erasure. It can have no other writes with it, so they are placed first.
     func separationMarks(forErasing id: String) async throws(FHIRFailure) -> [RecoveryHold] {
-        // A replay gets its marks from the recovery.
-        guard holdMode != .passed else { return [] }
+        // A replay gets its marks from the recovery, and an identity record keeps the merge.
+        guard holdMode != .passed, clusterLevel < .six else { return [] }
         let found: PatientIdentity?
         do throws(FHIRFailure) {
             found = try await anonymous.withView { try $0.patientRecords.identity(ofPatient: id) }

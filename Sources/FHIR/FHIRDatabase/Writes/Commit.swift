@@ -153,9 +153,14 @@ final class Commit: Sendable {
         let sent: [KeptResource] = writes.resources
         lazy var pinned: Set<Compare> = Set(given.compares)
         let created: [KeptResource] = sent.filter { !$0.hasNewID && replaced[$0.key] == nil }
-        let deleted = try await labels(ofDeleted: created.filter(\.keepsLabels).map(\.key))
-        for (number, resource) in sent.enumerated() where resource.needsStoredVersion {
-            if let tree = stored[resource.key] ?? deleted[resource.key] {
+        let deleted = try await remains(
+            ofDeleted: created.filter {
+                $0.keepsLabels || $0.type == "Patient" && $0.method == .put
+            }.map(\.key))
+        let last: [Bytes: JSONObject] = deleted.isEmpty ? stored : stored.merging(deleted) { $1 }
+        for (number, resource) in sent.enumerated()
+        where resource.needsStoredVersion || resource.type == "Patient" && !resource.hasNewID {
+            if resource.needsStoredVersion, let tree = last[resource.key] {
                 writes.warnings[resource.key] = writes.resources[number].inherit(from: tree)
             }
             let version = replaced[resource.key].map { Precondition.version($0.version) } ?? .absent
@@ -166,7 +171,7 @@ final class Commit: Sendable {
         writes = try await ScopeCheck(db: unscreened).authorized(writes)
         let broken = try await db.policy?.check(&writes, in: db) ?? []
         if writes.changesGuides { try await GuideRule(db: unscreened).admit(&writes) }
-        try await LinkRule(db: db).check(&writes, stored: stored)
+        try await LinkRule(db: db).check(&writes, stored: last)
         try await MergeComparison.check(&writes, stored: stored, in: db)
         try await documents?.resolveMarkers(&writes)
         for resource in sent {
@@ -180,6 +185,7 @@ final class Commit: Sendable {
             try await ProvenanceRule(db: db, base: base).add(provenance, to: &writes)
         }
         try await BinaryLabelRule(db)?.addKeepers(to: &writes)
+        try await IdentityRule(db: db).add(to: &writes, stored: last)
         return (sent, writes, broken)
     }
 
@@ -212,6 +218,7 @@ final class Commit: Sendable {
                 let members = json?.object?.members.filter {
                     isEdit || $0.name == "meta" || $0.name == "channel" || $0.name == "link"
                         || $0.name == "securityContext" || $0.name.hasPrefix("deceased")
+                        || $0.name == "extension" && key.starts(with: "Patient/".utf8)
                         || Filing.nesting.contains($0.name) && mayHaveLabels
                 }
                 versions[key] = (record.modRevision, members.map { JSONObject($0) })
@@ -220,24 +227,35 @@ final class Commit: Sendable {
         }
     }
 
-    /// The security labels that resources had when they were deleted. No compare can tell a deleted key from an unused one,
-    /// so this read must not be stale.
-    private func labels(ofDeleted keys: [Bytes]) async throws(FHIRFailure) -> [Bytes: JSONObject] {
+    /// The security labels that resources had when they were deleted, and the facts that Patients have left. No compare can
+    /// tell a deleted key from an unused one, so this read must not be stale.
+    private func remains(ofDeleted keys: [Bytes]) async throws(FHIRFailure) -> [Bytes: JSONObject] {
         guard !keys.isEmpty else { return [:] }
         return try await db.anonymous.withView { view in
             try keys.reduce(into: [:]) { found, key in
+                let name: ResourceKey? = ResourceKey(key)
+                found[key] = try name.flatMap {
+                    $0.type == "Patient" ? try view.patientRecords.remainingFacts(of: $0.id) : nil
+                }
                 guard let last = try view.lastContent(of: key) else { return }
-                var kept = JSONObject()
-                kept["meta"] = last["meta"]?["security"].map { ["security": $0] }
+                var kept: JSONObject = found[key] ?? JSONObject()
+                kept["meta"] = last["meta"]?["security"].map { ["security": $0] } ?? kept["meta"]
                 for name in Filing.nesting + ["securityContext"] { kept[name] = last[name] }
                 found[key] = kept
             }
         }
     }
 
-    func applyAudited(_ writes: WriteSet) async throws(FHIRFailure)
-        -> AppliedTxn
-    {
+    func applyAudited(_ writes: WriteSet) async throws(FHIRFailure) -> AppliedTxn {
+        let applied: AppliedTxn = try await submit(writes)
+        if writes.changesIdentity, applied.result.succeeded {
+            try await IdentityWitness(ofOwn: db)?.confirm(
+                applied.parts?.partitions ?? [PartitionLayout.first], of: db)
+        }
+        return applied
+    }
+
+    private func submit(_ writes: WriteSet) async throws(FHIRFailure) -> AppliedTxn {
         guard let audit = db.audit, writes.isAudited(in: db) else {
             return try await db.apply(writes, base: base)
         }

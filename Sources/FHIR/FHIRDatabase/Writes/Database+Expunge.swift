@@ -47,6 +47,7 @@ extension Database {
         let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
         audit?.review?.noteWrite(breaking: broken)
         try await BinaryLabelRule(self)?.storeKeeper(forErasing: key)
+        if type == "Patient" { try await IdentityRule(db: self).store(.removal, of: [id]) }
         let pending: [RecoveryHold] =
             type == "Patient" ? try await separationMarks(forErasing: id) : []
         let count = try await erase(key, marking: pending)

@@ -84,15 +84,21 @@ extension Database {
         let commit = Commit(
             db: self, base: step.base, wantsWarnings: false,
             subscriptions: SubscriptionRules(countMax: .max, countPerCallerMax: .max) { _, _ in })
+        var failed: [Compare] = []
         return try await transact(retries: limits.rereadsMax) { () -> Reversion.Outcome? in
             guard let uniqueness = try await uniqueness(of: step) else { return .duplicate }
             var writes = step.writes
             uniqueness.protect(&writes)
+            try await IdentityRule(db: self).add(to: &writes, stored: nil)
             let result = try await apply(writes, commit)
             if result.succeeded { return .written }
             let isOutdated = try await UniquenessRule(db: unscreened).isOutdated(
                 uniqueness, after: result, of: step.writes)
-            return isOutdated ? nil : .changed
+            guard !isOutdated else { return nil }
+            // The failed condition may be that of an identity record, which a merge into the Patient changes too.
+            defer { failed = writes.compares }
+            return writes.records.count > step.writes.records.count && failed != writes.compares
+                ? nil : .changed
         }
     }
 

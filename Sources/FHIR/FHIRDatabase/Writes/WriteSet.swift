@@ -27,6 +27,8 @@ package struct WriteSet: Sendable {
     var isMerge = false
     /// The reason that the request gives for joining Patients who do not look like one person.
     package var mergeOverride: String?
+    /// `IdentityWitness` must confirm it.
+    var changesIdentity = false
     /// It joins such Patients.
     var joinsStrangers = false
     /// For a trusted replay: the source has accepted the resources, under the profiles of that time.

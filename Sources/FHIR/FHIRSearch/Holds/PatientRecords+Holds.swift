@@ -48,9 +48,7 @@ extension PatientRecords {
             try view.holds(on: SearchView.patientKey($0)).reasons.contains(.unmerge)
         }
         guard !cut.isEmpty else { return joined }
-        var records: [PatientIdentity.Source] = try joined.ids.compactMap(patient).map {
-            PatientIdentity.Source($0, view.serviceTerms)
-        }
+        var records: [PatientIdentity.Source] = try joined.ids.compactMap(source)
         var successors: [String: String] = [:]
         for index in records.indices {
             if cut.contains(records[index].id) { records[index].members["link"] = nil }

@@ -62,6 +62,9 @@ package enum Lookup: Hashable, Sendable {
                 found.map { [RecordVersion($0.record, subRevision: $0.position.subRevision)] } ?? []
             if found == nil { reply.elsewhere[""] = try Self.holders(of: key, reader, layout) }
             reply.restoreTime = reader.restoreTime
+            if key.starts(with: IdentityRecord.prefix) {
+                reply.hasAllIdentities = try IdentityRecord.areComplete(in: state.reader)
+            }
         case .serverRecords(let prefix, let limit):
             return try ServerRecords(prefix, limit: limit, state.reader, at: state.revision).reply
         case .holds(let key):

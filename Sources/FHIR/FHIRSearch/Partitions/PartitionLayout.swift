@@ -15,6 +15,11 @@ package struct PartitionLayout: Hashable, Sendable {
     /// Its value is `epoch` once the partition has all its claims and markers.
     package static let completionKey = Bytes("$directory".utf8)
 
+    /// The server's records that are at the home of the name in their key.
+    private static let prefixesOfNames: [Bytes] = [
+        IdentityRecord.prefix, RetentionRecords.spentPrefix,
+    ]
+
     package let count: Int
 
     package init(count: Int) { self.count = count }
@@ -35,8 +40,8 @@ package struct PartitionLayout: Hashable, Sendable {
     /// The partition that holds the key or its claim. A fixed key never has a claim.
     package func directory(of key: Bytes) -> (partition: Int, isFixed: Bool) {
         guard let name = ResourceKey(key) else {
-            if key.starts(with: RetentionRecords.spentPrefix) {
-                return (home(ofBytes: key.dropFirst(RetentionRecords.spentPrefix.count)), true)
+            for prefix in Self.prefixesOfNames where key.starts(with: prefix) {
+                return (home(ofBytes: key.dropFirst(prefix.count)), true)
             }
             return key.starts(with: "$request/".utf8)
                 ? (home(ofBytes: key), false) : (Self.first, true)

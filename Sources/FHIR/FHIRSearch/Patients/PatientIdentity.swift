@@ -12,7 +12,7 @@ package struct PatientIdentity: Hashable, Sendable {
     /// A longer chain of links counts as broken.
     package static let linksMax = 10
 
-    /// The Patients' ids, the survivor's first.
+    /// The Patients' ids, the survivor's first. Any of them may have been deleted.
     package var ids: [String]
     /// The strictest `R` or `V` of all the records.
     package var restriction = Demographics.Confidentiality.unrestricted
@@ -25,7 +25,7 @@ package struct PatientIdentity: Hashable, Sendable {
     package var heldLinks: [String] = []
     /// `ServiceTerms.value` of the survivor.
     package var serviceValue: String?
-    /// In the order of `ids`. It is empty if the records are in another base.
+    /// In the order of `ids`, with `none` for a deleted Patient. It is empty if the records are in another base.
     package var versions: [Revision] = []
     /// Only from another base, and only if they were asked for. Use `PatientRecords.details(of:)`.
     package var sentDetails: [CrossCheck.Details] = []
@@ -68,6 +68,11 @@ package struct PatientIdentity: Hashable, Sendable {
                 return members
             }
             serviceValue = terms.value(of: members)
+        }
+
+        /// For a Patient that is gone.
+        init(id: String, facts: JSONObject) {
+            (self.id, version, members, serviceValue) = (id, .none, facts, nil)
         }
     }
 

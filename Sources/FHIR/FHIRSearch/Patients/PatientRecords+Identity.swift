@@ -7,7 +7,7 @@ import RecordModel
 
 /// Resolves ids and NHS numbers to people.
 extension PatientRecords {
-    private static let cachedPatientsMax = 256
+    static let cachedPatientsMax = 256
     /// For more patients, listing the base's merges is cheaper than looking for each one's.
     private static let resolvedSinglyMax = 100
 
@@ -64,9 +64,22 @@ extension PatientRecords {
             && people.allSatisfy(\.isInvalidated)
     }
 
-    /// By the links in this base; nil if there is no such Patient.
+    /// By the Patients and identity records of this base; nil if it has neither.
     package func identity(ofPatient id: String) throws -> PatientIdentity? {
-        try storedIdentity(ofPatient: id).map { try applyingHolds(to: $0, of: id) }
+        if let stored = try storedIdentity(ofPatient: id) {
+            return try applyingHolds(to: stored, of: id)
+        }
+        // A recovery may have undone the registration as well as the restriction.
+        guard view.holdReads != nil,
+            try view.holds(on: SearchView.patientKey(id)).reasons.restriction > .unrestricted
+        else { return nil }
+        return try applyingHolds(to: PatientIdentity([.init(id: id, facts: JSONObject())]), of: id)
+    }
+
+    /// The Patient with this id, or else the facts that it has left.
+    func source(_ id: String) throws -> PatientIdentity.Source? {
+        if let found = try patient(id) { return PatientIdentity.Source(found, view.serviceTerms) }
+        return try remainingFacts(of: id).map { PatientIdentity.Source(id: id, facts: $0) }
     }
 
     /// Without recovery holds.
@@ -74,25 +87,18 @@ extension PatientRecords {
         if let known = identitiesByPatient[id] { return known }
         let plan = view.plan
         defer { view.plan = plan }
-        guard var records = try patient(id).map({ [PatientIdentity.Source($0, view.serviceTerms)] })
-        else {
-            return nil
-        }
+        guard var records = try source(id).map({ [$0] }) else { return nil }
         func isNew(_ id: String) -> Bool { !records.contains { $0.id == id } }
         while records.count <= PatientIdentity.linksMax,
             let next = PatientIdentity.successor(of: records[0].members), isNew(next),
-            let found = try patient(next)
+            let found = try source(next)
         {
-            records.insert(PatientIdentity.Source(found, view.serviceTerms), at: 0)
+            records.insert(found, at: 0)
         }
         var number = 0
         while number < records.count {
-            let earlier: [Resource] = try predecessors(of: records[number].id)
-            if !earlier.isEmpty {
-                records += earlier.filter { isNew($0.key.id) }.map {
-                    PatientIdentity.Source($0, view.serviceTerms)
-                }
-            }
+            let earlier: [PatientIdentity.Source] = try sources(mergedInto: records[number].id)
+            if !earlier.isEmpty { records += earlier.filter { isNew($0.id) } }
             number += 1
             guard records.count <= PatientIdentity.recordsMax else {
                 throw PatientIdentity.tooManyRecords
@@ -120,7 +126,12 @@ extension PatientRecords {
             try newest { view in try criterion(view).flatMap { try view.findFew("Patient", $0) } }?
                 .compactMap { ResourceKey($0.key)?.id }
         }
-        guard let superseded = try few({ _ in Self.superseded(by: nil) }) else { return nil }
+        guard let live = try few({ _ in Self.superseded(by: nil) }) else { return nil }
+        let prefix: Bytes = IdentityRecord.mergedPrefix
+        let listed: [String] = try newest {
+            try ServerRecords(under: prefix, limit: ids.count, in: $0).records
+        }.map { String(decoding: $0.key.dropFirst(prefix.count), as: UTF8.self) }
+        let superseded: [String] = Set(live + listed).sorted()
         guard try followsRegistry() else { return superseded }
         return try few { try $0.criterion("identifier", NHSNumber.system + "|", of: "Patient") }
             .map { superseded + $0.filter(ids.contains) + ids.filter { NHSNumber.isValid($0) } }
@@ -177,7 +188,7 @@ extension PatientRecords {
                 ? patients(withIdentifier: "\(NHSNumber.system)|\(number)").map(\.key.id)
                 : Array(found)
         }
-        var people = try ids.union(claimants).compactMap(
+        var people = try ids.union(claimants + given.flatMap(formerClaimants(of:))).compactMap(
             identity(ofPatient:))
         var numbers = try given.union(ids.union(people.flatMap(\.ids)).flatMap(claimedNumbers(of:)))
         // Deleting a copy of a Patient must not uncover the relatives that refer to it.
@@ -216,10 +227,30 @@ extension PatientRecords {
 
     /// The Patients whose `replaced-by` links lead to the id, which need not exist.
     package func predecessors(of id: String) throws -> [Resource] {
-        try newest { try Self.predecessors(of: id, in: $0) }
+        try sources(mergedInto: id).compactMap { try patient($0.id) }
     }
 
-    private static func predecessors(of id: String, in view: SearchView) throws -> [Resource] {
+    private func sources(mergedInto id: String) throws -> [PatientIdentity.Source] {
+        let found: FoundIdentity = try identityRecord(id)
+        if found.isComplete, found.record.replaces.isEmpty { return [] }
+        var sources: [PatientIdentity.Source] =
+            try found.isComplete
+            ? []
+            : newest { try Self.linking(to: id, in: $0) }.map {
+                PatientIdentity.Source($0, view.serviceTerms)
+            }
+        for name in found.record.replaces.sorted() where !sources.contains(where: { $0.id == name })
+        {
+            // The partitions of a restored base may be from different moments.
+            if let source = try source(name), PatientIdentity.successor(of: source.members) == id {
+                sources.append(source)
+            }
+        }
+        return sources
+    }
+
+    /// By the search index, for a base that may lack identity records.
+    private static func linking(to id: String, in view: SearchView) throws -> [Resource] {
         guard try view.mayHaveLink(toPatient: id) else { return [] }
         var named = Self.superseded(by: id)
         let (parser, target) = (view.parser(Self.link), LocalReference(type: "Patient", id: id))

@@ -38,8 +38,11 @@ extension PatientRecords {
             }
         } else if listed.count == 1 {
             holders = [listed[0].key.id]
-        } else if isID {
-            holders = [number]
+        } else {
+            let deleted: [String] = try formerClaimants(of: number).filter {
+                try patient($0) == nil && numbers(ofDeleted: $0).contains(number)
+            }
+            holders = Set(deleted.count == 1 ? deleted : []).union(isID ? [number] : [])
         }
         holdersByNumber[number] = holders
         return holders
@@ -60,7 +63,7 @@ extension PatientRecords {
 
     func claimedNumbers(of id: String) throws -> Set<String> {
         let patient = try patient(id)
-        return (patient.map { PatientMentions.numbers(of: $0.tree) } ?? [])
+        return try (patient.map { PatientMentions.numbers(of: $0.tree) } ?? numbers(ofDeleted: id))
             .union(NHSNumber.isValid(id) ? [id] : [])
     }
 

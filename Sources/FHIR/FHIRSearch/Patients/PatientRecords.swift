@@ -22,6 +22,7 @@ package final class PatientRecords {
 
     var patientsByID = SmallCache<String, Resource?>()
     var identitiesByPatient = SmallCache<String, PatientIdentity>()
+    var identityRecords = SmallCache<String, FoundIdentity>()
     var holdersByNumber: [String: Set<String>] = [:]
     var numbersByPatient: [String: Set<String>] = [:]
     var filedByPatient: [String: [Hit]] = [:]

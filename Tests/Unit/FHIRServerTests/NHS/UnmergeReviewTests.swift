@@ -274,6 +274,8 @@ extension [(TestRecordService, FHIRServerSettings)] {
 
     @Test func anErasureFailsWhileItsPatientCannotBeLookedUp() async throws {
         try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            // Only without identity records does an erasure separate.
+            fhir.setClusterLevel(.five)
             try await fhir.store("Patient/a\nPatient/b")
             try await fhir.expect(
                 "200 POST Patient/$merge?source-patient=Patient/a&target-patient=Patient/b")
@@ -296,6 +298,7 @@ extension [(TestRecordService, FHIRServerSettings)] {
     ])
     func onlyAnErasureThatMayHaveHappenedLeavesMarks(error: RecordServiceError) async throws {
         try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            fhir.setClusterLevel(.five)
             try await fhir.store("Patient/a\nPatient/b")
             try await fhir.expect(
                 "200 POST Patient/$merge?source-patient=Patient/a&target-patient=Patient/b")
@@ -365,6 +368,8 @@ extension [(TestRecordService, FHIRServerSettings)] {
     func everyKindOfSeparationMarks(partitions: Int?, separation: String) async throws {
         try await TestPartitions.$count.withValue(partitions) {
             try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+                // Only without identity records does a deletion separate.
+                if separation.contains("DELETE") { fhir.setClusterLevel(.five) }
                 func flag(_ id: String, _ patient: String) -> String {
                     "Flag/\(id) 'subject':{'reference':'Patient/\(patient)'}"
                 }

@@ -33,6 +33,9 @@ enum PartitionCallKind: Int {
     case uniqueValues = 60
     /// Needs cluster level 6.
     case ownedRecord = 66
+    /// These need cluster level 6.
+    case identityScan = 80
+    case appliedIndex, witnessedLookups, witnessedIdentities
 
     var type: any PartitionCall.Type {
         switch self {
@@ -52,6 +55,10 @@ enum PartitionCallKind: Int {
         case .exportJob: ExportJobCall.self
         case .exportChunk: ExportChunkCall.self
         case .cancelExport: CancelExportCall.self
+        case .identityScan: IdentityScanCall.self
+        case .appliedIndex: AppliedIndexCall.self
+        case .witnessedLookups: WitnessedCall<LookupCall>.self
+        case .witnessedIdentities: WitnessedCall<DetailedIdentityCall>.self
         case .identities: IdentityCall.self
         case .detailedIdentities: DetailedIdentityCall.self
         case .probes: ProbeCall.self

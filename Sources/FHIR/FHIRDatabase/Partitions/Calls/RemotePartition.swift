@@ -69,14 +69,15 @@ package func servePartitionCall(
         records: base.directRecords, settings: settings.of(base, isCalled: true),
         for: try wire.take())
     guard db.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
-    guard db.layout.all.contains(partition),
-        var replica = await db.replica(of: partition)
-    else { return nil }
-    replica.snapshot = try wire.take()
+    let snapshot: PartitionSnapshot = try wire.take()
     let number: Int = try wire.take()
+    let kind = PartitionCallKind(rawValue: number)
+    guard db.layout.all.contains(partition),
+        var replica = await db.replica(of: partition, for: kind)
+    else { return nil }
+    replica.snapshot = snapshot
     guard
-        let type = PartitionCallKind(rawValue: number)?.type
-            ?? settings.rules.work.first(where: { $0.number == number })?.callType
+        let type = kind?.type ?? settings.rules.work.first(where: { $0.number == number })?.callType
     else { throw wire.invalid }
     let call = try type.init(from: &wire)
     try wire.expectEnd()

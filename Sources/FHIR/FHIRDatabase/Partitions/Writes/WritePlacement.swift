@@ -119,6 +119,7 @@ struct WritePlacement: Sendable {
     private static func isInFirst(_ prefix: Bytes) -> Bool {
         prefix.first == UInt8(ascii: "$")
             ? !prefix.starts(with: ReplayedRecords.receiptPrefix)
+                && !prefix.starts(with: IdentityRecord.prefix)
             : PartitionLayout.isInFirst(
                 String(decoding: prefix.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self))
     }

@@ -1,0 +1,152 @@
+import FHIRCore
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// The writes of identity records that must commit with some writes of Patients.
+///
+/// Invariants:
+/// 1. Only new content removes a fact. A deletion or an erasure removes none, unless it reverts the Patient's creation.
+/// 2. A record's `successor` lists it in `replaces`.
+package struct IdentityChanges {
+    package enum Change: Sendable {
+        case put(JSONObject)
+        /// A deletion or an erasure.
+        case removal
+        case revertedCreation
+        /// The Patient stays as it is, and gets the record that it lacks.
+        case repair
+    }
+
+    package struct Writes: Sendable {
+        /// Each record that is put is unchanged since the view.
+        package var compares: [Compare] = []
+        package var puts: [PutRequest] = []
+    }
+
+    private let view: SearchView
+    private var stored: [String: Record?] = [:]
+    private var records: [String: IdentityRecord] = [:]
+    /// The survivors that have gained a Patient.
+    private var targets: Set<String> = []
+
+    /// - Parameters:
+    ///   - changes: by the Patient's id.
+    ///   - view: of the present, without confinement.
+    package static func writes(for changes: [String: Change], in view: SearchView) throws -> Writes
+    {
+        try view.prefetch(
+            changes.keys.flatMap { [SearchView.patientKey($0), IdentityRecord.key($0)] })
+        var plan = IdentityChanges(view: view)
+        let ids: [String] = changes.keys.sorted()
+        for id in ids { try plan.apply(changes[id] ?? .repair, to: id) }
+        // A survivor's record must show that the link is not broken, also after the survivor's deletion.
+        for id in plan.targets.sorted() { try plan.apply(changes[id] ?? .repair, to: id) }
+        var writes = Writes()
+        for (name, record) in plan.records.sorted(by: { $0.key < $1.key }) {
+            let old: Record? = plan.stored[name] ?? nil
+            let before = try IdentityRecord(old)
+            guard record != before else { continue }
+            let put: PutRequest = record.put(as: name)
+            writes.puts.append(put)
+            writes.compares.append(
+                Compare(
+                    range: .key(put.key), relation: .equal,
+                    target: .modRevision(old?.modRevision ?? .none)))
+            if record.successor != nil, before.successor == nil {
+                writes.puts.append(
+                    PutRequest(key: IdentityRecord.mergedPrefix + name.utf8, value: []))
+            }
+        }
+        return writes
+    }
+
+    private mutating func apply(_ change: Change, to id: String) throws {
+        let live: Record? = try view.record(SearchView.patientKey(id))
+        // A damaged Patient can be replaced or removed. Its record has the last facts that could be read.
+        let tree: JSONObject? = live.flatMap {
+            $0.matchesChecksum ? Resource($0, position: .first(of: $0.modRevision))?.tree : nil
+        }
+        // The stored version comes first, because it may have no record yet.
+        if let tree { try set(id, to: tree) }
+        switch change {
+        case .put(let content): try set(id, to: content)
+        case .removal:
+            for number in try record(id).numbers where try !counts(id, for: number) {
+                try edit(number) { $0.claimants.remove(id) }
+            }
+        case .revertedCreation:
+            guard let live else { return }
+            let earlier = try IdentityRecord(
+                view.lastVersion(of: IdentityRecord.key(id), before: live.createRevision)?.content)
+            try set(id, facts: earlier.facts, numbers: earlier.numbers)
+        case .repair:
+            guard live == nil, try record(id).facts == nil,
+                let last = try view.patientRecords.unrecordedContent(ofDeleted: id),
+                !IdentityRecord.facts(of: last).members.isEmpty
+            else { return }
+            try set(id, to: last)
+        }
+    }
+
+    private mutating func set(_ id: String, to patient: JSONObject) throws {
+        let numbers: [String] = PatientMentions.numbers(of: patient).filter {
+            $0 != id && ResourceID.isValid($0)
+        }.sorted()
+        try set(
+            id, facts: IdentityRecord.facts(of: patient),
+            numbers: Set(numbers.prefix(PatientIdentity.recordsMax)))
+    }
+
+    private mutating func set(_ id: String, facts: JSONObject?, numbers: Set<String>) throws {
+        let old: IdentityRecord = try record(id)
+        var new: IdentityRecord = old
+        new.facts = facts
+        new.facts = new.factsInForce
+        let isRestricted: Bool = facts?["meta"] != nil
+        new.numbers = isRestricted || new.isMerged ? numbers : []
+        records[id] = new
+        if let former = old.successor, former != new.successor {
+            try edit(former) { $0.replaces.remove(id) }
+        }
+        if let next = new.successor {
+            try edit(next) { $0.replaces.insert(id) }
+            targets.insert(next)
+        }
+        // Copies and records that name a restricted person by a former number stay protected.
+        for number in old.numbers.subtracting(new.numbers)
+        where try !isRestricted || !counts(id, for: number) {
+            try edit(number) { $0.claimants.remove(id) }
+        }
+        for number in new.numbers
+        where try record(number).claimants.count < PatientIdentity.recordsMax {
+            try edit(number) { $0.claimants.insert(id) }
+        }
+    }
+
+    /// False if the Patient has another person's number in error, so that its restriction is not the number's.
+    private func counts(_ id: String, for number: String) throws -> Bool {
+        do {
+            let holders: Set<String> = try view.patientRecords.holders(of: number)
+            return holders.isEmpty || holders.contains(id)
+        } catch let error as SearchError where error.kind == .damaged {
+            // The write may be the repair, and the claim only protects.
+            return true
+        }
+    }
+
+    private mutating func record(_ name: String) throws -> IdentityRecord {
+        if let known = records[name] { return known }
+        let found: Record? = try view.record(IdentityRecord.key(name))
+        let record = try IdentityRecord(found)
+        (stored[name], records[name]) = (.some(found), record)
+        return record
+    }
+
+    private mutating func edit(_ name: String, _ change: (inout IdentityRecord) -> Void) throws {
+        var edited: IdentityRecord = try record(name)
+        change(&edited)
+        records[name] = edited
+    }
+}
