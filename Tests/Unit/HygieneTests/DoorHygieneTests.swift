@@ -56,7 +56,7 @@ import Testing
         let others = #"\b(acting|Database|relaxingHolds|asServer|writing)\(|\bpassingHolds\b"#
         #expect(
             try files(using: others, in: "FHIRServer") == [
-                "FHIRService", "ResourceStore", "ResourceStore+Background",
+                "FHIRService", "ResourceStore", "ResourceStore+Services",
                 "SubscriptionDispatcher", "SubscriptionWorker",
             ], "a handler has only the database that its caller was admitted to")
     }

@@ -162,7 +162,7 @@ struct PolicyCheck: Sendable {
         if mayBeMessage, ["message", "collection"].contains(filing.tree["type"]),
             try view.record(Bytes(name.utf8)) == nil
         {
-            // A revert deletes messages, whose history no Task marks. A release may then be about anybody.
+            // A revert deletes messages, whose history no Task marks. One of Parameters may then be about anybody.
             if numbers.isEmpty,
                 filing.tree["entry"]?.array?.first?["resource"]?["resourceType"] == "Parameters"
             {

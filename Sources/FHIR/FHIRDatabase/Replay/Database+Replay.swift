@@ -71,7 +71,7 @@ extension Database {
 }
 
 extension ReplayedTransaction {
-    private func hasDamagedBlock(_ rules: any ReplayRules) -> Bool {
+    private func hasDamagedBlock(_ rules: any ServiceRules) -> Bool {
         changes.compactMap(\.after.content).contains {
             $0.key.starts(with: ReplayedRecords.blockPrefix) && !rules.isBlock($0)
         }

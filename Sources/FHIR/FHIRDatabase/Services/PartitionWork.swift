@@ -4,9 +4,10 @@ import Primitives
 /// A service's own partition call, which is encoded only for another member. It must be safe to repeat.
 package protocol PartitionWork: Sendable {
     associatedtype Reply: Sendable
-    /// On the wire. No `PartitionCallKind` has it.
+    /// On the wire. No call of the database has it.
     static var number: Int { get }
 
+    /// The partition shows its records as they are stored: no scope, policy or hold applies.
     func run(on partition: Partition) async throws -> Reply
 
     func write(to wire: inout ByteWriter)
@@ -19,7 +20,7 @@ extension PartitionWork {
     static var callType: any PartitionCall.Type { WorkCall<Self>.self }
 }
 
-private struct WorkCall<Work: PartitionWork>: PartitionCall {
+struct WorkCall<Work: PartitionWork>: PartitionCall {
     struct Reply: WireValue {
         let value: Work.Reply
 
@@ -39,32 +40,8 @@ private struct WorkCall<Work: PartitionWork>: PartitionCall {
 
     func run(on partition: Partition) async throws -> Reply {
         let stored = Partition(
-            db: partition.db.anonymous.passingHolds, number: partition.number,
+            db: partition.db.asServer(.service).passingHolds, number: partition.number,
             records: partition.records, caches: partition.caches)
         return Reply(try await work.run(on: stored))
-    }
-}
-
-extension Database {
-    package var partitionCount: Int { layout.count }
-
-    /// Runs work in each partition, on the records as they are stored: no scope, policy or hold applies.
-    ///
-    /// - Parameter work: gets the index of its reply.
-    package func runInEachPartition<Work: PartitionWork>(_ work: (Int) -> Work)
-        async throws(FHIRFailure) -> [Work.Reply]
-    {
-        let calls = layout.all.enumerated().map { ($1, WorkCall(work($0))) }
-        let replies = try await call(Dictionary(uniqueKeysWithValues: calls))
-        return layout.all.compactMap { replies[$0]?.value }
-    }
-
-    /// Runs work once, on a member that serves the registry's base.
-    package func runInRegistry<Work: PartitionWork>(_ work: Work) async throws(FHIRFailure)
-        -> Work.Reply
-    {
-        let call = WorkCall(work)
-        guard let registry = RemoteRegistry(self) else { return try await replica.run(call).value }
-        return try await registry.send(call).value
     }
 }

@@ -8,18 +8,14 @@ import RecordModel
 ///
 /// Every `DatabaseSettings` is made with them, and no requirement has a default, so a base cannot lack a rule. Holds and
 /// replays ask in every base, because a restored copy of a service's base may have any name.
-package protocol ServiceRules: ConsentRules, ReplayRules {
+package protocol ServiceRules: AnyObject, Sendable {
     var organisations: any OrganisationSource { get }
     var terms: ServiceTerms { get }
     /// The work that another member may send.
     var work: [any PartitionWork.Type] { get }
 
-    /// Serves a request of `ServiceCaller.send`, which may come from another member.
-    func respond(to request: Bytes, on partition: Partition) async throws -> Bytes
-}
+    // MARK: For the record policy and the recovery holds
 
-/// For the record policy and the recovery holds.
-package protocol ConsentRules: AnyObject, Sendable {
     /// A summary's key is this and the patient's NHS number. The patient's Consent has the same id.
     var summaryPrefix: String { get }
 
@@ -29,10 +25,9 @@ package protocol ConsentRules: AnyObject, Sendable {
     /// Whether new content has one of a resource's held protections, and may therefore be stored.
     func repeats(_ held: Set<RecoveryHold.Reason>, _ content: JSONObject, as name: ResourceKey)
         -> Bool
-}
 
-/// For replays of archived transactions.
-package protocol ReplayRules: AnyObject, Sendable {
+    // MARK: For replays of archived transactions
+
     /// Checks a transaction that an attacker could have put into the archive.
     ///
     /// - Returns: why it must be set aside; nil if the server's own APIs could have made it.

@@ -5,7 +5,7 @@ import NHSRecords
 import Primitives
 
 /// Work on the exceptions that runs in another base or partition (docs/formats/peer-protocol.md, "Partition calls").
-struct ExceptionRequest: Sendable {
+struct ExceptionRequest: PartitionWork {
     enum Verb: String, Sendable {
         /// Updates the prescriptions of the NHS numbers. Replies whether there are any.
         case patients
@@ -23,6 +23,7 @@ struct ExceptionRequest: Sendable {
         case publish
     }
 
+    static let number: Int = 50
     /// Of one reply to `rows`.
     static let rowsMax = 500
 
@@ -37,11 +38,26 @@ struct ExceptionRequest: Sendable {
         self.init(verb, keys.map { .string(Hex.encode($0)) })
     }
 
-    init(bytes: Bytes) throws {
-        guard let all = try JSONParser.parse(bytes).array,
+    init(from wire: inout ByteReader) throws {
+        guard let all = try JSONParser.parse(Bytes(wire.readLengthPrefixed("request"))).array,
             let verb = all.first?.string.flatMap(Verb.init)
         else { throw FHIRFailure(.fault, .exception, "Another member has sent an unknown request") }
         self.init(verb, Array(all.dropFirst()))
+    }
+
+    func write(to wire: inout ByteWriter) {
+        wire.writeLengthPrefixed(JSONValue.array([.string(verb.rawValue)] + arguments).serialized())
+    }
+
+    static func write(_ replies: [JSONValue], to wire: inout ByteWriter) {
+        wire.writeVarint(UInt64(replies.count))
+        for reply in replies { wire.writeLengthPrefixed(reply.serialized()) }
+    }
+
+    static func reply(from wire: inout ByteReader) throws -> [JSONValue] {
+        try (0..<wire.readCount("replies")).map { _ in
+            try JSONParser.parse(Bytes(wire.readLengthPrefixed("reply")))
+        }
     }
 
     static func keys(in values: [JSONValue]) -> [Bytes] {
@@ -53,9 +69,7 @@ struct ExceptionRequest: Sendable {
     func send(to service: RecordOwner = NHSService.eps, by caller: ServiceCaller) async throws
         -> [JSONValue]
     {
-        let bytes: Bytes = JSONValue.array([.string(verb.rawValue)] + arguments).serialized()
-        return try await caller.send(
-            bytes, to: service, inEachPartition: verb == .sweep || verb == .status
-        ).map { try JSONParser.parse($0) }
+        try await caller.run(
+            self, inBaseOf: service, inEachPartition: verb == .sweep || verb == .status)
     }
 }

@@ -11,13 +11,11 @@ import RecordModel
 package final class NHSRules: ServiceRules {
     package let organisations: any OrganisationSource = Organisations()
     package let terms: ServiceTerms = .nhs
-    package let work: [any PartitionWork.Type] = .nhs
+    package let work: [any PartitionWork.Type] = .ofDownloads + [ExceptionRequest.self]
     package let exceptions = ExceptionState()
 
     package init() {}
-}
 
-extension NHSRules: ConsentRules {
     package var summaryPrefix: String { NHSService.summaryPrefix }
 
     package func isOptedOut(_ number: String, in view: SearchView) throws -> Bool {
@@ -32,9 +30,7 @@ extension NHSRules: ConsentRules {
     {
         Protection.repeats(held, content, as: name)
     }
-}
 
-extension NHSRules: ReplayRules {
     package func objection(toUntrusted transaction: ReplayedTransaction, in db: Database)
         async throws -> String?
     {

@@ -12,16 +12,16 @@ struct NominationsCall: PartitionWork {
     var isPart = false
 
     func run(on partition: Partition) async throws -> Nominations {
-        let db: Database = partition.db
         guard isPart || partition.isWholeBase else {
-            let cursors: [String] = Nominations.cursors(in: cursor, count: db.partitionCount)
-            let pages: [Nominations] = try await db.runInEachPartition {
+            let caller: ServiceCaller = partition.db.serviceCaller
+            let cursors: [String] = Nominations.cursors(in: cursor, count: caller.partitionCount)
+            let pages: [Nominations] = try await caller.runInEachPartition {
                 NominationsCall(pharmacy: pharmacy, cursor: cursors[$0], isPart: true)
             }
             return Nominations(joining: pages, after: cursors)
         }
         return try await partition.withView {
-            try Nominations(of: pharmacy, after: cursor, base: db.settings.mount, in: $0)
+            try Nominations(of: pharmacy, after: cursor, base: partition.db.settings.mount, in: $0)
         }
     }
 }
@@ -75,10 +75,10 @@ extension ResourceStore {
     package func nominations(of pharmacy: String, after cursor: String?) async throws(FHIRFailure)
         -> Nominations
     {
-        try await runInRegistry(NominationsCall(pharmacy: pharmacy, cursor: cursor))
+        try await serviceCaller.runInRegistry(NominationsCall(pharmacy: pharmacy, cursor: cursor))
     }
 }
 
 extension [any PartitionWork.Type] {
-    package static var nhs: Self { [NominationsCall.self, QueueCall.self] }
+    package static var ofDownloads: Self { [NominationsCall.self, QueueCall.self] }
 }

@@ -89,7 +89,8 @@ extension ResourceStore {
     {
         let read = QueueCall(
             pharmacy: pharmacy, now: now, excluding: excluding, withRechecks: withRechecks)
-        let all = try await runInEachPartition(read).joined().sorted { $0.time < $1.time }
+        let parts = try await serviceCaller.runInEachPartition { _ in read }
+        let all = parts.joined().sorted { $0.time < $1.time }
         return Dictionary(grouping: all, by: \.reason).mapValues {
             Array($0.prefix(PharmacyQueue.pageCount))
         }
@@ -99,6 +100,7 @@ extension ResourceStore {
         async throws(FHIRFailure)
     {
         guard !entries.isEmpty else { return }
-        _ = try await runInEachPartition(QueueCall(pharmacy: pharmacy, deferring: entries))
+        let call = QueueCall(pharmacy: pharmacy, deferring: entries)
+        _ = try await serviceCaller.runInEachPartition { _ in call }
     }
 }

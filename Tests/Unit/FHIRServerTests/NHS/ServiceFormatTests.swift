@@ -1,6 +1,5 @@
 import FHIRCore
 import JSON
-import NHSAPI
 import NHSRecords
 import Primitives
 import RecordModel
@@ -8,6 +7,7 @@ import Testing
 
 @testable import FHIRDatabase
 @testable import FHIRSearch
+@testable import NHSAPI
 @testable import NHSStore
 
 /// The services' calls and terms are those of release 0.5.0, which runs beside this one.
@@ -29,8 +29,8 @@ import Testing
 
     @Test func theCallsKeepTheirNumbers() {
         let numbers: [Int] = NHSRules().work.map { $0.number }
-        #expect(numbers == [15, 31])
-        #expect(numbers.compactMap(PartitionCallKind.init) == [])
+        #expect(numbers == [15, 31, 50])
+        #expect(numbers.allSatisfy { PartitionCallKind(rawValue: $0)?.type == nil })
         let neighbours: [PartitionCallKind] = [.identities, .holds, .part, .joins, .notes]
         #expect(neighbours.map(\.rawValue) == [14, 16, 19, 30, 32])
     }
@@ -60,6 +60,14 @@ import Testing
         #expect(call.pharmacy == "FA001" && call.cursor == cursor && call.isPart)
         #expect(reply.numbers == ["9000000009", "9000000017"])
         #expect(reply.cursor == cursor && !reply.hasMore)
+    }
+
+    @Test func anExceptionRequestKeepsItsFields() throws {
+        let (call, reply) = try decoded(
+            ExceptionRequest.self, call: [Bytes(#"["rows","24"]"#.utf8)],
+            reply: [[Bytes(#"["2461"]"#.utf8)]])
+        #expect(call.verb == .rows && call.arguments == ["24"])
+        #expect(reply == [["2461"]])
     }
 
     @Test func aNominationKeepsItsTerm() throws {

@@ -16,7 +16,7 @@ extension PartitionCall {
     static var number: Int { kind.rawValue }
 }
 
-/// The services' `PartitionWork` has the numbers 15 and 31.
+/// The services' `PartitionWork` has the numbers 15, 31 and 50.
 enum PartitionCallKind: Int {
     case lookups = 1
     case search, history, write, expunge, scan, definitions, reindex, publish
@@ -37,7 +37,7 @@ enum PartitionCallKind: Int {
     case identityScan = 80
     case appliedIndex, witnessedLookups, witnessedIdentities
 
-    var type: any PartitionCall.Type {
+    var type: (any PartitionCall.Type)? {
         switch self {
         case .undoneTime: UndoneTimeCall.self
         case .lookups: LookupCall.self
@@ -63,7 +63,7 @@ enum PartitionCallKind: Int {
         case .detailedIdentities: DetailedIdentityCall.self
         case .probes: ProbeCall.self
         case .notes: NoteCall.self
-        case .service: ServiceCall.self
+        case .service: nil
         case .ownedRecord: OwnedRecordCall.self
         case .review: ReviewCall.self
         case .holds: HoldsCall.self

@@ -1,4 +1,5 @@
 import FHIRDatabase
+import Primitives
 
 extension ResourceStore {
     /// For a service's own work, which has no caller and is not audited.
@@ -11,4 +12,11 @@ extension ResourceStore {
     }
 
     package var serviceCaller: ServiceCaller { service.db.serviceCaller }
+    package var directoryReader: DirectoryReader { service.db.directoryReader }
+
+    package func notes(named name: String, adding text: Bytes? = nil, onlyIfFirst: Bool = false)
+        async throws(FHIRFailure) -> [Bytes]
+    {
+        try await service.db.notes(named: name, adding: text, onlyIfFirst: onlyIfFirst)
+    }
 }

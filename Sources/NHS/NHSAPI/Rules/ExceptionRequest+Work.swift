@@ -8,21 +8,19 @@ import Primitives
 import RecordModel
 import RecordStore
 
-extension NHSRules {
-    package func respond(to request: Bytes, on partition: Partition) async throws -> Bytes {
+extension ExceptionRequest {
+    func run(on partition: Partition) async throws -> [JSONValue] {
         do {
-            return try await reply(to: ExceptionRequest(bytes: request), on: partition).serialized()
+            return [try await reply(on: partition)]
         } catch let error as ServiceError {
             throw FHIRFailure(error.status, .exception, error.diagnostics)
         }
     }
 
-    private func reply(to request: ExceptionRequest, on partition: Partition) async throws
-        -> JSONValue
-    {
-        switch request.verb {
+    private func reply(on partition: Partition) async throws -> JSONValue {
+        switch verb {
         case .patients, .affected:
-            return try await review(request, on: partition)
+            return try await review(on: partition)
         case .sweep:
             guard try await partition.withReader({ (try $0.hasPrescriptions, 0) }) else {
                 return false
@@ -31,40 +29,38 @@ extension NHSRules {
                 TxnRequest(success: [.put(PutRequest(key: ExceptionKey.sweepRequest, value: []))]))
             return true
         case .status:
-            let now: Int64 = exceptions.now
+            let now: Int64 = partition.db.serviceCaller.exceptions.now
             return try await partition.withReader {
                 (.bool(try KeeperProgress.isCaughtUp(in: $0, partition, at: now)), 0)
             }
         case .rows, .hasRows:
-            let keys: [Bytes] = ExceptionRequest.keys(in: request.arguments)
+            let keys: [Bytes] = Self.keys(in: arguments)
             guard let prefix = keys.first, prefix.starts(with: ExceptionKey.lists) else {
                 throw FHIRFailure(500, .exception, "Another member has asked for an unknown list")
             }
-            let isPage: Bool = request.verb == .rows
+            let isPage: Bool = verb == .rows
             let range = KeyRange(
                 lower: prefix + (keys.dropFirst().first ?? []), end: KeyRange.prefix(prefix).end)
             let found: [Bytes] = try await partition.withReader(linearizable: isPage) {
-                (try $0.keys(in: range, limit: isPage ? ExceptionRequest.rowsMax : 1), 0)
+                (try $0.keys(in: range, limit: isPage ? Self.rowsMax : 1), 0)
             }
             return isPage ? .array(found.map { .string(Hex.encode($0)) }) : .bool(!found.isEmpty)
         case .publish:
             let isUnwanted = Compare(
                 range: .prefix(SubscriptionCursor.prefix), relation: .equal, target: .version(0))
             let put = PutRequest(
-                key: ExceptionKey.events, value: JSONValue.array(request.arguments).serialized())
+                key: ExceptionKey.events, value: JSONValue.array(arguments).serialized())
             _ = try await partition.execute(
                 TxnRequest(compares: [isUnwanted], success: [], failure: [.put(put)]))
             return true
         }
     }
 
-    private func review(_ request: ExceptionRequest, on partition: Partition) async throws
-        -> JSONValue
-    {
+    private func review(on partition: Partition) async throws -> JSONValue {
         let writer = try await ExceptionWriter(ResourceStore(background: partition.db))
-        let numbers: [String] = request.arguments.compactMap(\.string)
+        let numbers: [String] = arguments.compactMap(\.string)
         var count = 0
-        if request.verb == .affected {
+        if verb == .affected {
             try await writer.forEachPage(of: numbers) { ids in
                 count += try await writer.store.reviews(of: ids, by: writer.standard)
                     .count {

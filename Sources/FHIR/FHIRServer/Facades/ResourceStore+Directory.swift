@@ -1,5 +1,0 @@
-import FHIRDatabase
-
-extension ResourceStore {
-    package var directoryReader: DirectoryReader { service.db.directoryReader }
-}
