@@ -123,7 +123,8 @@ let package = Package(
             name: "FHIRTerminology", dependencies: ["FHIRCore", "JSON"],
             exclude: ["Tables/generate.py"], swiftSettings: strict),
         pure(
-            "FHIRProfiles", ["FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON"]),
+            "FHIRProfiles",
+            ["FHIRCore", "FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON"]),
         pure(
             "FHIRSearch",
             [
@@ -600,7 +601,8 @@ let package = Package(
             ]),
         test("FHIRSchemaTests", ["FHIRCore", "FHIRSchema", "JSON"]),
         test("FHIRPathTests", ["FHIRPath", "FHIRSchema", "JSON"]),
-        test("FHIRValidationTests", ["FHIRPath", "FHIRSchema", "FHIRValidation", "JSON"]),
+        test(
+            "FHIRValidationTests", ["FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON"]),
         test("FHIRXMLTests", ["FHIRValidation", "JSON", "XMLReading"]),
         test("FHIRPatchTests", ["FHIRPath", "FHIRValidation", "JSON"]),
         test("FHIRTerminologyTests", ["FHIRSchema", "FHIRTerminology", "JSON"]),

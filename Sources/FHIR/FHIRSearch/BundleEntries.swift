@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRValidation

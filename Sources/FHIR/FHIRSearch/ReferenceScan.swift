@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRValidation
 import JSON
 import Primitives

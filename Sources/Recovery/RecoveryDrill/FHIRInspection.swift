@@ -61,9 +61,8 @@ final class FHIRInspection {
     }
 
     private static func target(_ reference: String) -> ResourceKey? {
-        let parts = reference.split(separator: "/", omittingEmptySubsequences: false)
-        guard parts.count == 2 || parts.count == 4 && parts[2] == "_history" else { return nil }
-        return ResourceKey(Bytes("\(parts[0])/\(parts[1])".utf8))
+        guard case .relative(let type, let id, _) = ReferenceTarget(reference) else { return nil }
+        return ResourceKey(Bytes("\(type)/\(id)".utf8))
     }
 
     private static func escaped(_ text: String) -> String {

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRValidation
 import JSON
 import Testing
@@ -134,6 +135,23 @@ private let urn = "urn:uuid:c757873d-ec9a-4326-a141-556f43239520"
                 }
                 #expect(ReferenceTarget("\(type)/\(id)") == expected)
             }
+        }
+    }
+
+    @Test func aLinkLeadsToItsResourceWhateverSurroundsIt() {
+        let bases: [String: String?] = [
+            "": nil, "https://a/r4/": "https://a/r4", "HTTP://a/": "HTTP://a", "/fhir/": "/fhir",
+            "./": ".",
+        ]
+        for (prefix, base) in bases {
+            for suffix in ["", "/", "#page=2", "?a=b/c#d", "|1", "/_history/2#p", "/$content?a"] {
+                let url: ResourceURL? = ResourceURL("\(prefix)Binary/x\(suffix)")
+                #expect(url?.key == Array("Binary/x".utf8) && url?.base == base)
+                #expect(url?.version == (suffix.contains("_history") ? "2" : nil))
+            }
+        }
+        for text in ["", "/", "/$a", "#Binary/x", "Binary/", "Binary?a=Binary/x", "MyBinary/x"] {
+            #expect(ResourceURL(text) == nil)
         }
     }
 

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSearch
 import FHIRValidation
 import JSON
@@ -33,28 +34,14 @@ struct CompartmentLink: Hashable {
                     path.removeLast()
                 }
             case .string(let text) where !textElements.contains(path.last ?? ""):
-                guard let (type, id) = localTarget(text, bases: bases),
-                    RecordTypes.personal.contains(type)
+                guard let url = ResourceURL(text), bases.map(url.isLocal) ?? true,
+                    RecordTypes.personal.contains(url.type)
                 else { return }
-                links.append(
-                    CompartmentLink(path: path, text: text, target: KeptResource.key(type, id)))
+                links.append(CompartmentLink(path: path, text: text, target: url.key))
             default: break
             }
         }
         visit(.object(resource))
         return links
-    }
-
-    private static func localTarget(_ text: String, bases: [String]?) -> (type: String, id: String)?
-    {
-        // Without a canonical version, or the id of a resource that the target contains.
-        let whole = text.utf8.prefix { $0 != UInt8(ascii: "|") && $0 != UInt8(ascii: "#") }
-        switch ReferenceTarget(String(decoding: whole, as: UTF8.self)) {
-        case .relative(let type, let id, _): return (type, id)
-        case .absolute(let root, let type, let id, _)
-        where bases?.contains(String(root.dropLast())) ?? true:
-            return (type, id)
-        default: return nil
-        }
     }
 }

@@ -90,10 +90,8 @@ extension PatientClues {
     private mutating func add(
         _ value: String, of code: String, isIdentifier: Bool, _ owners: [String]
     ) {
-        switch value.has("/") ? ReferenceTarget(value) : .malformed {
-        case .relative(let type, let id, _), .absolute(_, let type, let id, _):
-            return add(resource: "\(type)/\(id)")
-        default: break
+        if !value.has("|"), let url = ResourceURL(value) {
+            return add(resource: "\(url.type)/\(url.id)")
         }
         let isOfPatient = code == "patient" || code == "subject"
         let tail: String =

@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRCore
 import FHIRPath
 import FHIRProfiles
 import FHIRSearch

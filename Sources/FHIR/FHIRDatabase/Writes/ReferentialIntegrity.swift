@@ -105,7 +105,7 @@ struct ReferentialIntegrity: Sendable {
         else { return [] }
         var rest = resource
         rest["target"] = .array(
-            targets.filter { $0["reference"]?.string?.contains("/_history/") != true })
+            targets.filter { $0["reference"]?.string.flatMap(ResourceURL.init)?.version == nil })
         return Set(IndexDefinition.referencedKeys(in: .array(targets))).subtracting(
             IndexDefinition.referencedKeys(in: .object(rest)))
     }

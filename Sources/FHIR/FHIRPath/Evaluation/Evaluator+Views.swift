@@ -74,14 +74,11 @@ extension Evaluator {
         let base = row?.base ?? ""
         let relative = reference.utf8.dropFirst(
             reference.utf8.starts(with: base.utf8) ? base.utf8.count : 0)
-        let parts: [String] = relative.split(
-            separator: UInt8(ascii: "/"), maxSplits: 4, omittingEmptySubsequences: false
-        ).map { String(decoding: $0, as: UTF8.self) }
-        guard parts.count == 2 || parts.count == 4 && parts[2] == "_history",
-            type.map({ $0 == parts[0] }) ?? (Schema.r4.resourceType(named: parts[0]) != nil),
-            ResourceID.isValid(parts[1])
+        guard
+            case .relative(let named, let id, _) = ReferenceTarget(
+                String(decoding: relative, as: UTF8.self)), type ?? named == named
         else { return nil }
-        return parts[1]
+        return id
     }
 
     private mutating func boundary(_ function: Function, of item: FHIRPathValue, digits: Int?)

@@ -115,10 +115,6 @@ package struct PatientMentions: Sendable {
 
     @inline(never)
     private mutating func add(reference text: String) {
-        let unversioned = text.utf8.prefix { $0 != UInt8(ascii: "|") }
-        switch ReferenceTarget(String(decoding: unversioned, as: UTF8.self)) {
-        case .relative("Patient", let id, _), .absolute(_, "Patient", let id, _): ids.insert(id)
-        default: break
-        }
+        if let url = ResourceURL(text), url.type == "Patient" { ids.insert(url.id) }
     }
 }

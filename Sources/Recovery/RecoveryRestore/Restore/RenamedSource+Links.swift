@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import FHIRValidation
 import JSON
 import Primitives
@@ -59,9 +60,9 @@ extension RenamedSource {
         // The built-in base's URL may have any path.
         let configured: String? = original == .fhir ? originalSettings?[.baseURL] : nil
         for link in ReferenceResolver.links(in: resource) {
-            guard case .absolute(let base, let type, _, _) = ReferenceTarget(link.text),
-                !link.isURL || ["Binary", "Bundle"].contains(type),
-                base.hasSuffix("/\(original.name)/") || String(base.dropLast()) == configured
+            guard let url = ResourceURL(link.text), let base: String = url.base,
+                !link.isURL || RecordTypes.attachments.contains(url.type),
+                base.hasSuffix("/\(original.name)") || base == configured
             else { continue }
             return link.text
         }
