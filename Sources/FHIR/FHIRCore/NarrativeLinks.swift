@@ -3,7 +3,8 @@ package enum NarrativeLinks {
     /// The narrative with links replaced; nil when none was.
     ///
     /// - Parameter replacement: of an attribute's whole value; nil leaves it.
-    package static func rewrite(_ narrative: String, _ replacement: (String) -> String?) -> String? {
+    package static func rewrite(_ narrative: String, _ replacement: (String) -> String?) -> String?
+    {
         let bytes = Array(narrative.utf8)
         var scan = Scan(bytes: bytes)
         var result: [UInt8] = []

@@ -11,10 +11,10 @@ package enum ReplayedRecords {
 
     private static let derivedPrefixes: [String] = [
         "$fence/", "$at/", "$also/", "$owner/", "$subscription/", "$export/",
-        "$recent/", "$removing/", "$spent/", "$identity/", "$merged/",
+        "$recent/", "$removing/", "$spent/", "$identity/", "$merged/", "$binary/",
     ]
     private static let derivedKeys: Set<Bytes> = Set(
-        ["$unique", "$definitions", "$published", "$directory", "$identities"].map {
+        ["$unique", "$definitions", "$published", "$directory", "$identities", "$binaries"].map {
             Bytes($0.utf8)
         })
     private static let referenceStart = Bytes(#""reference":""#.utf8)

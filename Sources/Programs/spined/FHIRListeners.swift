@@ -165,6 +165,8 @@ struct FHIRListeners {
                 await IdentityWitness.run(
                     records: records, settings: settings.database, logger: logger)
             }()
+            let migration = BinaryMigration(records: records, settings: settings.database)
+            async let protecting: Void = migration.run(logger: logger)
             let sweeper = RetentionSweeper(
                 records: records, settings: settings.database, logger: logger)
             async let sweeping: Void = sweeper.run()
@@ -179,7 +181,10 @@ struct FHIRListeners {
             await SubscriptionDispatcher(
                 records: records, settings: settings, client: client, logger: logger
             ).run()
-            _ = await (indexing, publishing, recording, witnessing, sweeping, keeping, monitoring)
+            _ = await (
+                indexing, publishing, protecting, recording, witnessing, sweeping, keeping,
+                monitoring
+            )
         }
     }
 

@@ -11,13 +11,15 @@ package enum ServerKeys {
     private static let holdPrefix = Bytes("$hold/".utf8)
     private static let prefixes: [Bytes] =
         [
-            "$also/", "$at/", "$exceptions/", "$export/", "$fence/", "$identity/", "$merged/",
+            "$also/", "$at/", "$binary/", "$exceptions/", "$export/", "$fence/", "$identity/",
+            "$merged/",
             "$nhs-numbers/",
             "$nominations/", "$owner/",
             "$recent/", "$removing/", "$request/", "$revoked/", "$spent/", "$subscription/",
         ].map { Bytes($0.utf8) } + [holdPrefix]
     private static let keys: [Bytes] = [
-        "$definitions", "$directory", "$holds", "$identities", "$patients", "$published", "$unique",
+        "$binaries", "$definitions", "$directory", "$holds", "$identities", "$patients",
+        "$published", "$unique",
     ].map { Bytes($0.utf8) }
 
     package static func contains(_ key: ArraySlice<UInt8>, in group: KeyspaceID) -> Bool {
@@ -49,6 +51,12 @@ package enum ServerKeys {
             return version.actor == nil
                 ? nil
                 : "acknowledged exceptions of prescriptions in \(base); review them with `spinectl eps exceptions --all`"
+        }
+        if version.key.starts(with: "$binary/".utf8), version.content?.version != 1,
+            (try? BinaryProtection(version.content))?.label ?? .unrestricted == .unrestricted
+        {
+            return
+                "opened Binaries in \(base); look for $unprotect in the audit log, and store their letters again"
         }
         guard version.content == nil, !version.isByRetention else { return nil }
         // The server deletes the mark of a separation once it has listed the records.

@@ -33,7 +33,8 @@ def with_records(clusters, flags=()):
                      "--listen-metrics-urls", f"http://127.0.0.1:{node.client_port + METRICS_OFFSET}"]
     cluster.serve()
     write(node, "Patient/p", patient("p", "Ada"))
-    write(node, "Binary/page", {"resourceType": "Binary", "id": "page", "contentType": "text/html", "data": "PGI+"})
+    write(node, "Binary/page", {"resourceType": "Binary", "id": "page", "contentType": "text/html", "data": "PGI+",
+                                "securityContext": {"reference": "Patient/p"}})
     return cluster
 
 

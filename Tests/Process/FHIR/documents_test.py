@@ -372,38 +372,36 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
             "meta": {"security": [label]}, "content": [{"attachment": {"url": "Binary/bare"}}]}))
         assert [download(each, "bare").status for each in (user, reader)] == [403, 200]
         expect(200, system.request("PATCH", "DocumentReference/k", [{"op": "remove", "path": "/meta/security"}], {"Content-Type": "application/json-patch+json"}))
+        assert download(user, "bare").status == 403
+        expect(200, served(lambda: system.request("POST", "Binary/bare/$unprotect")))
         assert download(user, "bare").body == data
 
 
-@pytest.mark.parametrize("others", [0, 120])
-def test_a_binary_keeps_the_label_of_its_letter(clusters, spinectl, folder, others):
+def test_a_binary_keeps_the_label_of_its_letter(clusters, spinectl, folder):
     cluster = clusters.serving(nodes=1, flags=spinectl.ok("fhir", "keygen", folder / "keys").stdout.split())
-    auth.Users(cluster, cluster.binaries)
+    root = cluster.ctl(environment=auth.Users(cluster, cluster.binaries).ctl("root").environment)
 
     def caller(scope):
-        token = spinectl.ok("fhir", "token", "--signing-key", folder / "keys/signing-key.pem", "--scope", scope).stdout.strip()
+        token = spinectl.ok("fhir", "token", "--signing-key", folder / "keys/signing-key.pem", "--scope", scope, "--subject", scope[:4]).stdout.strip()
         return fhir.Server(cluster.nodes[0].fhir, token=token)
 
     def linking(name):
-        return letter(name) | {"content": [{"attachment": {"url": "Binary/scan"}}]}
+        return letter(name) | {"content": [{"attachment": {"url": "Binary/scan#page=2"}}]}
 
     system, user = caller("system/*.cruds"), caller("user/*.rs")
     served(lambda: upload(system, "scan", b"scan"))
-    for number in range(others):
-        expect(201, system.put(f"DocumentReference/n{number}", linking(f"n{number}")))
+    assert download(user, "scan").status == 403
+    expect(201, system.put("DocumentReference/open", linking("open")))
     assert download(user, "scan").body == b"scan"
     label = {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}
     expect(201, system.put("DocumentReference/l", linking("l") | {"meta": {"security": [label]}}))
     assert download(user, "scan").status == 403
     assert system.request("DELETE", "DocumentReference/l").status == 204
     assert download(user, "scan").status == 403
-    with check("the Basic that keeps the label is valid, and its deletion frees the Binary"):
-        (entry,) = expect(200, system.get("Basic?code=urn:spine:policy%7Ckept-label"))["entry"]
-        keeper = f"Basic/{entry['resource']['id']}"
-        expect(200, system.put(keeper, entry["resource"]))
-        assert download(user, "scan").status == 403
-        assert system.request("DELETE", keeper).status == 204
+    with check("an audited request frees the Binary"):
+        expect(200, served(lambda: system.request("POST", "Binary/scan/$unprotect")))
         assert download(user, "scan").body == b"scan"
+        eventually("the entry", lambda: any("$unprotect" in entry["operation"] for entry in root.json("audit", "search")), pause=0.5)
 
 
 @pytest.mark.parametrize("route", ["direct", "partitioned"])

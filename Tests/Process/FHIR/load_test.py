@@ -179,6 +179,23 @@ def test_bad_input_is_named_and_nothing_is_created(clusters):
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("partitions", [[], pytest.param(["--partitions", 3], marks=pytest.mark.full)])
+def test_a_load_brings_the_labels_of_its_binaries(clusters, partitions):
+    site = Site(clusters)
+    cluster, resources = site.cluster(), []
+    for key, link in (("page", "Binary/page#page=2"), ("plain", "Binary/plain")):
+        resources += [{"resourceType": "Binary", "id": key, "contentType": "text/plain"},
+                      {"resourceType": "DocumentReference", "id": key, "meta": security("R"), "status": "current", "content": [{"attachment": {"url": link}}]}]
+    cluster.ctl().ok("fhir", "load", write(site, resources), "--base", "fhir-b", *partitions)
+
+    def stored(key):
+        groups = [f"fhir-b.{n}" for n in (1, 2, 3)] if partitions else ["fhir-b"]
+        return "".join(cluster.ctl().run("get", f"$binary/{key}", "--keyspace", group).stdout for group in groups)
+
+    assert '{"owned":true,"label":"R"}' in stored("page")
+    eventually("the migration", lambda: '{"owned":true,"label":"R"}' in stored("plain"))
+
+
 def test_an_exports_manifest_is_skipped(clusters):
     site = Site(clusters)
     cluster, manifest = site.cluster(), site.path("manifest").with_suffix(".json")

@@ -123,7 +123,7 @@ import Testing
             try await admin.store(
                 """
                 Binary/bare 'contentType':'text/plain'
-                Binary/absolute 'contentType':'text/plain'
+                Binary/absolute 'contentType':'text/plain','securityContext':{'reference':'Patient/u'}
                 Binary/filed 'contentType':'text/plain','securityContext':{'reference':'Patient/u'}
                 Binary/photo 'contentType':'text/plain'
                 Binary/open 'contentType':'text/plain'
@@ -139,12 +139,14 @@ import Testing
             for id in ["bare", "absolute", "filed", "photo"] {
                 try await user.expect("403 GET Binary/\(id)\n403 DELETE Binary/\(id)")
                 try await admin.with("user/*.rs spine/restricted").expect("200 GET Binary/\(id)")
-                try await admin.with("system/*.rs").expect("200 GET Binary/\(id)")
+                // A restricted patient's photo is redacted for every caller.
+                try await admin.with("system/*.rs").expect(
+                    "\(id == "photo" ? 403 : 200) GET Binary/\(id)")
             }
             #expect(try await user.ids("Binary") == "open")
             try await admin.expect(
                 "200 PATCH DocumentReference/a [{'op':'remove','path':'/meta/security'}]")
-            try await user.expect("200 GET Binary/bare\n200 GET Binary/open")
+            try await user.expect("403 GET Binary/bare\n200 GET Binary/open")
         }
     }
 

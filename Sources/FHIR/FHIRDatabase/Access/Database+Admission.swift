@@ -92,7 +92,7 @@ extension Database {
         return acting(
             for: access,
             audit: RequestAudit(
-                gatekeeper, admission, on: self, policy: policy(for: access.policy),
+                gatekeeper, admission, on: self, policy: policy(for: access),
                 emergencyReason: emergencyReason))
     }
 

@@ -33,7 +33,16 @@ package struct HoldScreen: Sendable {
     fileprivate func reasons(_ key: Bytes, in partition: Int?, _ view: SearchView) throws
         -> Set<RecoveryHold.Reason>
     {
-        let own = try view.holds(on: key, in: partition).reasons
+        var own = try view.holds(on: key, in: partition).reasons
+        // A restore has lost the Binary's stored label together with its letter's.
+        if key.starts(with: "Binary/".utf8) {
+            for letter in try view.patientRecords.referrers(of: key, anyBase: true) ?? [] {
+                own.formUnion(
+                    try view.holds(on: letter.record.key).reasons.intersection([
+                        .restriction, .strictRestriction,
+                    ]))
+            }
+        }
         guard key.starts(with: summaryPrefix.utf8), let id = ResourceKey(key)?.id else {
             return own
         }

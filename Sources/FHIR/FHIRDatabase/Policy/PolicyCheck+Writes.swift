@@ -111,7 +111,7 @@ extension PolicyCheck {
         return (
             RecordPolicy.rules(caller.kind, action, facts),
             isNew ? [] : Precondition(unchanged: newest?.content).compares(change.key),
-            before.map { $0.label != .unrestricted } ?? false
+            before.map { $0.wholeLabel != .unrestricted } ?? false
         )
     }
 

@@ -11,6 +11,8 @@ import RecordStore
 struct PolicyCheck: Sendable {
     var caller: RecordPolicy.Caller
     let services: BaseServices
+    /// The caller's name. It may read the unowned Binaries that it has written.
+    var actor: String?
 
     /// Erasure has a right of its own, which no rule may block.
     var erasing: PolicyCheck {
@@ -29,17 +31,22 @@ struct PolicyCheck: Sendable {
         caller.mode == .enforced && services.has(.summaries) && !caller.rights.contains(.override)
     }
 
+    private var hidesUnowned: Bool {
+        caller.mode == .enforced && caller.kind != .administrator
+            && !caller.rights.contains(.override)
+    }
+
     /// The prefixes of the records that may be withheld without a label of their own.
     private var guarded: [String] {
         redacts
             ? services.owners.filter { $0.role != .registry }.flatMap(\.prefixes)
-                + (caller.kind == .user ? ["Bundle/", "Binary/"] : [])
-            : hidesSummaries ? [summaryPrefix] : []
+                + (caller.kind == .user ? ["Bundle/", "Binary/"] : ["Binary/"])
+            : (hidesSummaries ? [summaryPrefix] : []) + (hidesUnowned ? ["Binary/"] : [])
     }
 
     /// nil if nothing is hidden from the caller.
     var screen: Screen? {
-        guard redacts || hidesSummaries else { return nil }
+        guard redacts || hidesSummaries || hidesUnowned else { return nil }
         return Screen(redacts: redacts, guarded: guarded.map { Bytes($0.utf8) }) {
             resource, latest, view in
             let facts = try facts(of: Filing(resource.tree), latest: latest, in: view)
@@ -80,7 +87,7 @@ struct PolicyCheck: Sendable {
         guard caller.kind != .administrator else {
             return key.starts(with: summaryPrefix.utf8)
         }
-        return mayBeOwned(key) || caller.kind == .user && key.starts(with: "Binary/".utf8)
+        return mayBeOwned(key) || key.starts(with: "Binary/".utf8)
             || filing.map { $0.label != .unrestricted || !$0.people.isEmpty } == true
     }
 
@@ -99,29 +106,20 @@ struct PolicyCheck: Sendable {
         -> RecordPolicy.Facts
     {
         var facts = RecordPolicy.Facts(
-            label: max(filing.label, latest.map { Filing($0.tree).label } ?? .unrestricted))
-        // A document cannot be shown without one of its entries. People are redacted instead.
-        var entries: [JSONValue] =
-            filing.type == "Bundle"
-            ? [filing.tree, latest?.tree].flatMap { $0?["entry"]?.array ?? [] } : []
-        while let entry = entries.popLast() {
-            guard let inner = entry["resource"]?.object.map(Filing.init),
-                !Filing.personTypes.contains(inner.type)
-            else { continue }
-            facts.label = max(facts.label, inner.label)
-            entries += inner.tree["entry"]?.array ?? []
-        }
-        if caller.kind == .user, filing.type == "Binary" {
-            let contexts: [Demographics.Confidentiality?] = try
-                ([filing.tree] + (latest.map { [$0.tree] } ?? [])).map {
-                    try view.securityContext(of: $0).map { Filing($0.tree).label }
-                }
-            for label in contexts { facts.label = max(facts.label, label ?? .unrestricted) }
-            if facts.label == .unrestricted, contexts.contains(nil),
-                try view.patientRecords.hasLabelledReferrer(ofBinary: filing.id)
-            {
-                facts.label = .restricted
-            }
+            label: max(
+                filing.wholeLabel, latest.map { Filing($0.tree).wholeLabel } ?? .unrestricted))
+        if filing.type == "Binary", caller.kind != .administrator {
+            let records: PatientRecords = view.patientRecords
+            let stored: BinaryProtection = try records.protection(
+                ofBinary: filing.id, versions: [filing.tree] + (latest.map { [$0.tree] } ?? []),
+                services: services.owners)
+            (facts.isBinary, facts.label) = (true, max(facts.label, stored.label))
+            facts.isUnowned =
+                try !stored.isOwned
+                && (actor == nil || records.author(ofBinary: filing.id) != actor)
+            facts.restriction = try records.restriction(
+                ids: stored.patients, numbers: stored.numbers)
+            return facts
         }
         let name = "\(filing.type)/\(filing.id)"
         if services.has(.summaries), name.hasPrefix(summaryPrefix) {
@@ -179,10 +177,11 @@ struct PolicyCheck: Sendable {
 
 extension Database {
     /// nil if no policy applies to the caller.
-    var policy: PolicyCheck? { policy(for: access.policy) }
+    var policy: PolicyCheck? { policy(for: access) }
 
-    func policy(for caller: RecordPolicy.Caller) -> PolicyCheck? {
-        caller.mode == .off ? nil : PolicyCheck(caller: caller, services: services)
+    func policy(for access: FHIRAccess) -> PolicyCheck? {
+        access.policy.mode == .off
+            ? nil : PolicyCheck(caller: access.policy, services: services, actor: access.actor)
     }
 
     /// For checks that disclose nothing. The scopes still apply.

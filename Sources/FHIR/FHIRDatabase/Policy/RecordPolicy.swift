@@ -15,7 +15,7 @@ package enum RecordPolicy {
     }
 
     package enum Rule: String, Sendable, CaseIterable {
-        case label, restriction, identity, superseded
+        case label, restriction, identity, superseded, unowned
         /// `OwnerRule` enforces it, in the bases that ask for it.
         case owner
         case optOut = "opt-out"
@@ -73,6 +73,10 @@ package enum RecordPolicy {
         var isOptedOut = false
         /// The survivor, if it is a merged Patient or is newly filed under one.
         var supersededBy: String?
+        /// It cannot be redacted.
+        var isBinary = false
+        /// It is another caller's Binary, which nothing owns.
+        var isUnowned = false
     }
 
     enum Action {
@@ -107,6 +111,7 @@ package enum RecordPolicy {
             }
             if !isSystem, facts.supersededBy != nil { rules.append(.superseded) }
         }
+        if kind != .administrator, facts.isUnowned { rules.append(.unowned) }
         if facts.isOptedOut { rules.append(.optOut) }
         if kind == .user, facts.label != .unrestricted { rules.append(.label) }
         if kind != .administrator, facts.restriction != .unrestricted { rules.append(.restriction) }
@@ -120,7 +125,7 @@ package enum RecordPolicy {
             })
         else { return .allow }
         // A message, summary or pointer names organisations near the patient throughout.
-        guard rule == .restriction, case .read = action,
+        guard rule == .restriction, case .read = action, !facts.isBinary,
             [nil, .registry].contains(facts.service?.role)
         else {
             return .deny(rule)
@@ -134,6 +139,8 @@ package enum RecordPolicy {
             case .label: "\(name) is labelled as restricted"
             case .restriction: "\(name) has details of a restricted patient"
             case .owner: "\(name) belongs to another organisation"
+            case .unowned:
+                "\(name) has no owner yet, so only its author can use it. The author must link to it, or give it a securityContext"
             case .unchecked: "\(name) could not be checked"
             case .optOut: "The patient of \(name) has opted out of the Summary Care Record"
             case .serviceRecord:

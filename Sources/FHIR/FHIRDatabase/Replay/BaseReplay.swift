@@ -24,6 +24,10 @@ struct BaseReplay: ReplayTarget {
             if change.name.hasPrefix(db.services.rules.summaryPrefix) {
                 footprint.read.append(KeptResource.key("Consent", key.id))
             }
+            if change.after.content?.value[...].contains(run: Bytes("Binary/".utf8)) == true {
+                footprint.read +=
+                    change.after.parsedContent.map(Filing.init)?.binaryLinks.map(\.key) ?? []
+            }
             for version in [change.before, change.after] {
                 footprint.read += ReplayedRecords.references(in: version?.content?.value ?? []).map(
                     \.key)

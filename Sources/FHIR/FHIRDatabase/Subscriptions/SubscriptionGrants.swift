@@ -98,7 +98,10 @@ package enum SubscriptionGrants {
         }
         return .caller(
             Confinement(base: db.configuredURL) { type in parties.map { $0.rules(.search, type) } },
-            PolicyCheck(caller: caller, services: db.services).screen)
+            PolicyCheck(
+                caller: caller, services: db.services,
+                actor: parties.count == 1 ? parties[0].actor : nil
+            ).screen)
     }
 }
 

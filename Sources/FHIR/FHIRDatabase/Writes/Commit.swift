@@ -184,7 +184,7 @@ final class Commit: Sendable {
         if let provenance = given.provenance {
             try await ProvenanceRule(db: db, base: base).add(provenance, to: &writes)
         }
-        try await BinaryLabelRule(db)?.addKeepers(to: &writes)
+        try await BinaryRule(db: db, base: base).protect(&writes)
         try await IdentityRule(db: db).add(to: &writes, stored: last)
         return (sent, writes, broken)
     }

@@ -46,7 +46,7 @@ extension Database {
         var deletion = WriteSet(deletions: [key])
         let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
         audit?.review?.noteWrite(breaking: broken)
-        try await BinaryLabelRule(self)?.storeKeeper(forErasing: key)
+        try await protectBinaries(beforeErasing: key)
         if type == "Patient" { try await IdentityRule(db: self).store(.removal, of: [id]) }
         let pending: [RecoveryHold] =
             type == "Patient" ? try await separationMarks(forErasing: id) : []

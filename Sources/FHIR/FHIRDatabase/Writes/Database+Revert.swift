@@ -88,6 +88,7 @@ extension Database {
         return try await transact(retries: limits.rereadsMax) { () -> Reversion.Outcome? in
             guard let uniqueness = try await uniqueness(of: step) else { return .duplicate }
             var writes = step.writes
+            try await BinaryRule(db: self, base: step.base).protect(&writes)
             uniqueness.protect(&writes)
             try await IdentityRule(db: self).add(to: &writes, stored: nil)
             let result = try await apply(writes, commit)

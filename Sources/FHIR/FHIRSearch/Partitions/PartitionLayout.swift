@@ -17,7 +17,7 @@ package struct PartitionLayout: Hashable, Sendable {
 
     /// The server's records that are at the home of the name in their key.
     private static let prefixesOfNames: [Bytes] = [
-        IdentityRecord.prefix, RetentionRecords.spentPrefix,
+        BinaryProtection.prefix, IdentityRecord.prefix, RetentionRecords.spentPrefix,
     ]
 
     package let count: Int

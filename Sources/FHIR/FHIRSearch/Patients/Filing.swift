@@ -16,6 +16,21 @@ package final class Filing: Sendable {
     package var type: String { tree["resourceType"]?.string ?? "" }
     package var id: String { tree["id"]?.string ?? "" }
     package var label: Demographics.Confidentiality { .init(restrictionOf: tree) }
+    /// The strictest label of the resource and its entries, since a document cannot be shown without one of them. People
+    /// are redacted instead.
+    package var wholeLabel: Demographics.Confidentiality { Self.wholeLabel(of: tree) }
+
+    private static func wholeLabel(of tree: JSONObject) -> Demographics.Confidentiality {
+        var label = Demographics.Confidentiality(restrictionOf: tree)
+        for entry in tree["entry"]?.array ?? [] {
+            guard let inner: JSONObject = entry["resource"]?.object,
+                !personTypes.contains(inner["resourceType"]?.string ?? "")
+            else { continue }
+            label = max(label, wholeLabel(of: inner))
+        }
+        return label
+    }
+
     /// The ids and NHS numbers of the patients that it is about.
     package var subjects: Set<String> { routing.patients }
 

@@ -30,6 +30,7 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case subscriptionStatus = "$status"
     case reindex = "$reindex"
     case expunge = "$expunge"
+    case unprotect = "$unprotect"
     case auditLog = "$log"
     case export = "$export"
     case exportStatus = "$export-poll-status"
@@ -96,6 +97,7 @@ extension FHIRRequest {
         case .expand, .validateCode, .lookup: return .all(.read, of: type)
         case .reindex: return .all(method == .post ? .update : .search, of: nil)
         case .expunge: return .expunge
+        case .unprotect: return .all([.read, .update], of: type)
         case .auditLog: return .auditLog
         case .export: return .some(.search, of: isInstance ? type : nil)
         case .exportStatus, .exportFile, .viewRun, .viewExport, .viewExportResult, .viewExportFile:
@@ -106,7 +108,8 @@ extension FHIRRequest {
     /// Whether it can change resources or the index. An export only reads. A bundle is as its entries are.
     var isWrite: Bool {
         switch interaction {
-        case .create, .update, .patch, .delete, .metaAdd, .metaDelete, .expunge, .mergeReviewed:
+        case .create, .update, .patch, .delete, .metaAdd, .metaDelete, .expunge, .mergeReviewed,
+            .unprotect:
             true
         case .merge, .unmerge: (try? MergeParameters(OperationCall(self)))?.isPreview != true
         case .reindex: method == .post

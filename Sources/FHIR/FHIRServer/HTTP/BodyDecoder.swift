@@ -111,13 +111,14 @@ struct BodyDecoder {
         case .jsonPatch: return .jsonPatch(try parse(bytes, as: .json))
         case .resource(let format): return .json(try parse(bytes, as: format))
         case .binary(let format, let id):
+            var value: JSONValue?
             if let format {
-                do {
-                    let value = try parse(bytes, as: format)
-                    if value["resourceType"] == "Binary" { return .json(value) }
-                } catch {
+                do { value = try parse(bytes, as: format) } catch {
                     if RawBinary.startsLikeResource(bytes) { throw error }
                 }
+            }
+            if let value, value["resourceType"] == "Binary" {
+                return .json(try RawBinary.addingContext(from: fields, to: value))
             }
             return .json(RawBinary.resource(bytes, id: id, fields: fields))
         }
@@ -127,7 +128,7 @@ struct BodyDecoder {
     ///
     /// - Parameter json: nil if the body was the content.
     func decodeBinary(_ json: ByteBufferView?, id: String?) throws(FHIRFailure) -> JSONValue {
-        if let json { return try parse(json, as: .json) }
+        if let json { return try RawBinary.addingContext(from: fields, to: parse(json, as: .json)) }
         return RawBinary.resource(ByteBufferView(), id: id, fields: fields)
     }
 

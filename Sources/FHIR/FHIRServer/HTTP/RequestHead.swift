@@ -132,7 +132,9 @@ final class RequestHead: Sendable {
             method: methodName, path: withBarePath { String(decoding: $0, as: UTF8.self) },
             declaredBodyBytes: declaredBodyBytes)
         request.statesOverride =
-            method != .get && (fields.contains(.mergeOverride) || fields.contains(.confirmPatient))
+            method != .get
+            && (fields.contains(.mergeOverride) || fields.contains(.confirmPatient)
+                || request.path.utf8.reversed().starts(with: "unprotect".utf8.reversed()))
         return request
     }
 

@@ -151,6 +151,14 @@ struct FHIROperation: Sendable {
         ) {
             try await $0.expunge($1)
         },
+        .init(
+            name: "unprotect", types: ["Binary"], levels: [.instance], methods: [.post],
+            definition: "urn:spine:operation:unprotect", changesState: true
+        ) {
+            try $1.allow(only: [])
+            try await $0.db.unprotect(binary: $1.id ?? "")
+            return FHIRAnswer(status: 200, body: ["resourceType": "Parameters"])
+        },
     ]
 }
 

@@ -23,6 +23,23 @@ enum RawBinary {
         return .object(binary)
     }
 
+    /// Applies `X-Security-Context` to a Binary that was sent as a resource.
+    static func addingContext(from fields: MessageHeaders, to sent: JSONValue) throws(FHIRFailure)
+        -> JSONValue
+    {
+        guard let reference: String = fields[.securityContext], var binary = sent.object,
+            binary["securityContext"]?["reference"]?.string != reference
+        else { return sent }
+        guard binary["securityContext"] == nil else {
+            throw FHIRFailure(
+                400, .value,
+                "X-Security-Context differs from the resource's. Send only one of them",
+                expression: "Binary.securityContext")
+        }
+        binary.set("securityContext", to: ["reference": .string(reference)], after: "contentType")
+        return .object(binary)
+    }
+
     /// Whether a body that does not parse was meant as a Binary resource, and so is not content.
     static func startsLikeResource(_ body: ByteBufferView) -> Bool {
         let start = String(decoding: body.prefix(512).filter { $0 > 0x20 }, as: UTF8.self)

@@ -61,7 +61,9 @@ struct BundleEntry: Sendable {
         else { throw route.methodFailure(methodName) }
         // An approval covers one HTTP request, and the discovery document is not a resource.
         // Nor are the rows of a view.
-        if route == .smartConfiguration || ["expunge", "sql-run"].contains(route.operation?.name) {
+        if route == .smartConfiguration
+            || ["expunge", "unprotect", "sql-run"].contains(route.operation?.name)
+        {
             throw FHIRFailure(400, .notSupported, "This request cannot be part of a Bundle")
         }
         return FHIRRequest(method: method, route: route, query: target.query, base: base)

@@ -91,13 +91,13 @@ struct FHIRLoadCommand: AsyncParsableCommand {
             }
         }
         let begun = try await FirstLoad.interruptedStart(of: target, in: client)
+        let level = ClusterLevel(UInt16(clamping: try await client.upgradeStatus().level))
         let rows = FirstLoad(
             target, map: try map(replicas: copies), replicas: Int(copies),
             start: (discardInterrupted ? nil : begun) ?? member.microseconds, rules: member,
-            workspace: workspace)
+            level: level, workspace: workspace)
         let rules = LoadRules(
-            member, base: base,
-            level: ClusterLevel(UInt16(clamping: try await client.upgradeStatus().level)),
+            member, base: base, level: level,
             refusing: [NHSService.nrl, NHSService.eps, NHSService.scr],
             patientWarnings: LoadedPatient.warnings)
         let report = FHIRReport()

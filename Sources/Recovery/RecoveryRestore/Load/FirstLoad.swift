@@ -1,5 +1,6 @@
 import AccessModel
 import BackupRepository
+import FHIRCore
 import FHIRSearch
 import Foundation
 import Primitives
@@ -31,10 +32,11 @@ package final class FirstLoad: RestoreSource, Sendable {
 
     private let start: UInt64
     private let actor: String?
+    private let level: ClusterLevel
     private let layout: PartitionLayout?
     /// One for each partition.
     private let sorters: [SharedSorter]
-    /// Each key follows the index of its partition. Many resources may need the same marker.
+    /// Markers and the labels of Binaries, which many resources may need. Each key follows the index of its partition.
     private let markers: SharedSorter
     private let checks: LoadChecks
     private let workspace: Workspace
@@ -68,13 +70,13 @@ package final class FirstLoad: RestoreSource, Sendable {
     /// - Parameter start: by the cluster's clock, in microseconds since 1970.
     package init(
         _ base: KeyspaceID, map: ShardMap?, replicas: Int, start: UInt64,
-        rules: Spine_V1_LoadRules, workspace: Workspace
+        rules: Spine_V1_LoadRules, level: ClusterLevel, workspace: Workspace
     ) {
         let groups: [KeyspaceID] = map?.groups ?? [base]
         let cores = ProcessInfo.processInfo.activeProcessorCount
         // Sorting is a small part of a thread's work, and each lane shortens the runs.
         let lanes = min(1 + cores / 2, 16)
-        (self.start, self.workspace) = (start, workspace)
+        (self.start, self.level, self.workspace) = (start, level, workspace)
         actor = rules.actor.isEmpty ? nil : rules.actor
         layout = map.map { _ in PartitionLayout(count: groups.count) }
         sorters = groups.map { _ in
@@ -106,6 +108,15 @@ package final class FirstLoad: RestoreSource, Sendable {
         var puts = [[PutRequest]](repeating: [], count: sorters.count)
         var needed: [SharedSorter.Entry] = []
         for (put, filing, _, _) in resources {
+            // The base's migration stores the rest. Until then, reads miss the links that the index lacks.
+            if level >= .six, filing.wholeLabel != .unrestricted {
+                for id in Set(filing.binaryLinks.map(\.id)).subtracting(
+                    filing.label == .unrestricted ? [] : filing.indexedBinaries)
+                {
+                    needed.append(
+                        ([UInt8((layout?.home(of: id) ?? 1) - 1)] + BinaryProtection.key(id), []))
+                }
+            }
             guard let layout else {
                 puts[0].append(put)
                 continue
@@ -134,13 +145,18 @@ package final class FirstLoad: RestoreSource, Sendable {
     package func finish(_ reject: Rejection) throws {
         try checks.checkKeys(of: resourceCount, reject)
         try checks.checkMerges(reject)
-        guard layout != nil else { return }
         let (cursor, first) = (try markers.cursor(), state.withLock { $0.batches })
         var next = try cursor.next()?.key
         for index in sorters.indices {
             var (puts, batch) = ([PutRequest](), first)
             while let key = next, key.first == UInt8(index) {
-                puts.append(PutRequest(key: Bytes(key.dropFirst()), value: []))
+                let own: Bytes = Bytes(key.dropFirst())
+                let id = String(
+                    decoding: own.dropFirst(BinaryProtection.prefix.count), as: UTF8.self)
+                puts.append(
+                    own.starts(with: BinaryProtection.prefix)
+                        ? BinaryProtection(isOwned: true, label: .restricted).put(id)
+                        : PutRequest(key: own, value: []))
                 while next == key { next = try cursor.next()?.key }
                 guard puts.count == Self.markersPerRevision else { continue }
                 try store(puts, in: index, batch: batch)

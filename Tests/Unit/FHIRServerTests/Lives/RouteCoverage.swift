@@ -60,7 +60,10 @@ struct RouteCoverage {
             Self.notifications.fhir, Self.notifications.pds, Self.notifications.eps,
         ]
         // These need a document bucket. Tests/Process/FHIR/documents_test.py checks their scopes, policy and audit.
-        where !succeeded.contains(route) && !route.hasSuffix("$content") {
+        // The lives have no Binary, and BinaryProtectionTests checks `$unprotect`.
+        where !succeeded.contains(route)
+            && !["$content", "$unprotect"].contains(where: route.hasSuffix)
+        {
             gaps.append("\(route) never succeeded")
         }
         return gaps

@@ -27,6 +27,8 @@ enum PartitionCallKind: Int {
     case joins = 30
     case notes = 32
     case detailedIdentities = 45
+    /// Needs cluster level 6.
+    case protect = 47
     case service = 50
     case review = 55
     /// Needs cluster level 6.
@@ -51,6 +53,7 @@ enum PartitionCallKind: Int {
         case .definitions: DefinitionsCall.self
         case .reindex: ReindexCall.self
         case .publish: PublishCall.self
+        case .protect: ProtectCall.self
         case .startExport: StartExportCall.self
         case .exportJob: ExportJobCall.self
         case .exportChunk: ExportChunkCall.self

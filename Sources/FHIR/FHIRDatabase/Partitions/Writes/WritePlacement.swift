@@ -120,6 +120,7 @@ struct WritePlacement: Sendable {
         prefix.first == UInt8(ascii: "$")
             ? !prefix.starts(with: ReplayedRecords.receiptPrefix)
                 && !prefix.starts(with: IdentityRecord.prefix)
+                && !prefix.starts(with: BinaryProtection.prefix)
             : PartitionLayout.isInFirst(
                 String(decoding: prefix.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self))
     }

@@ -1,0 +1,197 @@
+import FHIRCore
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// What protects one Binary: the record `$binary/ID` (docs/formats/fhir-records.md).
+///
+/// Writes only add to it. It is no part of the Binary, so it also covers an absent one and every version, and a new
+/// link copies no content.
+package struct BinaryProtection: Equatable, Sendable {
+    package static let prefix: Bytes = Bytes("$binary/".utf8)
+    /// A Binary of more people is common material, such as a contact page. Further names and claims are not recorded.
+    private static let namesMax: Int = 64
+
+    package var isOwned: Bool = false
+    package var label: Demographics.Confidentiality = .unrestricted
+    /// The Patients and NHS numbers whose restriction withholds it.
+    package var patients: Set<String> = []
+    package var numbers: Set<String> = []
+    /// The callers who linked to it before it existed. It is owned if one of them is its author.
+    package var claimants: Set<String> = []
+
+    package init(isOwned: Bool = false, label: Demographics.Confidentiality = .unrestricted) {
+        (self.isOwned, self.label) = (isOwned, label)
+    }
+
+    /// The protection that a resource gives to the Binaries to which it links, apart from ownership.
+    package init(from linker: Filing, services: [RecordOwner]) {
+        label = linker.wholeLabel
+        // A restriction hides a person's photo, and a service's whole record.
+        if Filing.personTypes.contains(linker.type)
+            || services.contains(where: {
+                linker.type != "Bundle" && $0.claims(linker.type, linker.id, linker.tree)
+            })
+        {
+            (patients, numbers) = (linker.mentions.ids, linker.mentions.numbers)
+            if linker.type == "Patient" { patients = [linker.id] }
+            numbers.formUnion(PatientMentions.numbers(of: linker.tree))
+        }
+    }
+
+    package mutating func formUnion(_ other: BinaryProtection) {
+        (isOwned, label) = (isOwned || other.isOwned, max(label, other.label))
+        if patients.count + numbers.count < Self.namesMax {
+            patients.formUnion(other.patients)
+            numbers.formUnion(other.numbers)
+        }
+        if claimants.count < Self.namesMax { claimants.formUnion(other.claimants) }
+        if isOwned { claimants = [] }
+    }
+
+    package static func key(_ id: String) -> Bytes { prefix + id.utf8 }
+
+    /// - Throws: if the record is damaged, so that the Binary stays closed.
+    package init(_ record: Record?) throws {
+        guard let record else { return }
+        guard record.matchesChecksum, let json = (try? JSONParser.parse(record.value))?.object
+        else {
+            throw SearchError(
+                .damaged,
+                "The record \(String(decoding: record.key, as: UTF8.self)) is damaged, so its Binary is withheld. Replace it with $unprotect, and store the resources that link to it again"
+            )
+        }
+        func set(_ name: String) -> Set<String> {
+            Set(json[name]?.array?.compactMap(\.string) ?? [])
+        }
+        isOwned = json["owned"] == true
+        label = json["label"].map { $0 == "R" ? .restricted : .veryRestricted } ?? .unrestricted
+        (patients, numbers, claimants) = (set("patients"), set("numbers"), set("claimants"))
+    }
+
+    package func put(_ id: String) -> PutRequest {
+        var json = JSONObject(["owned": .bool(isOwned)])
+        if label != .unrestricted { json["label"] = label == .restricted ? "R" : "V" }
+        for (name, set) in [("patients", patients), ("numbers", numbers), ("claimants", claimants)]
+        where !set.isEmpty {
+            json[name] = .array(set.sorted().map { .string($0) })
+        }
+        let (key, value): (Bytes, Bytes) = (Self.key(id), JSONValue.object(json).serialized())
+        return PutRequest(
+            key: key, value: value,
+            checksum: RecordChecksum.of(key: key, value: value, contentType: [], terms: []))
+    }
+}
+
+extension PatientRecords {
+    /// All that protects a Binary now.
+    ///
+    /// - Parameter versions: the contents whose `securityContext` counts.
+    package func protection(ofBinary id: String, versions: [JSONObject], services: [RecordOwner])
+        throws -> BinaryProtection
+    {
+        try newest { (view: SearchView) throws -> BinaryProtection in
+            var found = try BinaryProtection(view.record(BinaryProtection.key(id)))
+            if try view.binaryMigration() != .complete, !versions.allSatisfy(\.isCommonBinary) {
+                var linked: BinaryProtection = try protection(byLinksTo: id, services: services)
+                linked.isOwned = linked.isOwned && found.claimants.isEmpty
+                found.formUnion(linked)
+            }
+            for version in versions { found.formUnion(try view.protection(byContextOf: version)) }
+            if !found.claimants.isEmpty, let author: String = try author(ofBinary: id) {
+                found.isOwned = found.claimants.contains(author)
+            }
+            return found
+        }
+    }
+
+    /// The writer of its newest version; nil if that was written without authentication.
+    package func author(ofBinary id: String) throws -> String? {
+        try newest { try $0.lastVersion(of: Bytes("Binary/\(id)".utf8))?.authorship.author }
+    }
+
+    /// The ids of the Binaries that have the resource as their `securityContext`.
+    package func binaries(inContext key: Bytes) throws -> Set<String> {
+        try newest { (view: SearchView) throws -> Set<String> in
+            let indexed: [Bytes] = try view.positions(linkingTo: key, limit: .max).map {
+                try view.reader.derivedEntry(at: $0).key
+            }
+            let others: [Bytes] = try view.unindexed(prefix: Bytes("Binary/".utf8)).map(\.key)
+            let found: [Bytes] = try (indexed + others + view.foreignDependents(of: key)).filter {
+                try $0.starts(with: "Binary/".utf8) && current($0)?.tree.securityContext?.key == key
+            }
+            return Set(found.compactMap { ResourceKey($0)?.id })
+        }
+    }
+}
+
+extension SearchView {
+    /// A context that is not stored owns nothing. A deleted one still counts, and a person's label does not extend to
+    /// their records.
+    package func protection(byContextOf binary: JSONObject) throws -> BinaryProtection {
+        guard let context: ResourceURL = binary.securityContext else {
+            return BinaryProtection(
+                isOwned: binary["securityContext"].flatMap(PatientMentions.number(ofReference:))
+                    != nil)
+        }
+        if Filing.personTypes.contains(context.type) { return BinaryProtection(isOwned: true) }
+        guard let target = try lastContent(at: "\(context.type)/\(context.id)") else {
+            return BinaryProtection()
+        }
+        return BinaryProtection(isOwned: context.base == nil, label: Filing(target.tree).wholeLabel)
+    }
+}
+
+extension JSONObject {
+    package var securityContext: ResourceURL? {
+        self["securityContext"]?["reference"]?.string.flatMap(ResourceURL.init)
+    }
+
+    /// Whether a Binary is an organisation's material, such as a logo, which takes no protection from links.
+    package var isCommonBinary: Bool { securityContext?.type == "Organization" }
+}
+
+extension Filing {
+    /// The links to Binaries in any element, entry or narrative. Those under any base count, because a client chooses its
+    /// `Host`, and a restore may rename the base.
+    package var binaryLinks: [ResourceURL] {
+        var links: [ResourceURL] = []
+        Self.findBinaries(in: .object(tree), &links)
+        // These only mention a Binary.
+        return links.isEmpty || ["Provenance", "AuditEvent", "Binary"].contains(type) ? [] : links
+    }
+
+    private static let binaryMark: Bytes = Bytes("Binary/".utf8)
+    /// A longer text is content, unless it is a narrative.
+    private static let linkBytesMax: Int = 16 << 10
+
+    private static func findBinaries(in json: JSONValue, _ links: inout [ResourceURL]) {
+        switch json {
+        case .array(let values): for value in values { findBinaries(in: value, &links) }
+        case .object(let object):
+            for member in object.members { findBinaries(in: member.value, &links) }
+        case .string(let text) where text.utf8.count > binaryMark.count:
+            let isNarrative: Bool = text.utf8.first == UInt8(ascii: "<")
+            guard isNarrative || text.utf8.count <= linkBytesMax,
+                text.containsByte(where: { $0 == UInt8(ascii: "B") }),
+                text.utf8.withContiguousStorageIfAvailable(hasBinaryMark) ?? true
+            else { return }
+            var texts: [String] = [text]
+            if isNarrative {
+                _ = NarrativeLinks.rewrite(text) {
+                    texts.append($0)
+                    return nil
+                }
+            }
+            links += texts.compactMap(ResourceURL.init).filter { $0.type == "Binary" }
+        default: break
+        }
+    }
+
+    private static func hasBinaryMark(_ text: UnsafeBufferPointer<UInt8>) -> Bool {
+        text.indices.contains {
+            text[$0] == UInt8(ascii: "B") && text[$0...].starts(with: binaryMark)
+        }
+    }
+}
