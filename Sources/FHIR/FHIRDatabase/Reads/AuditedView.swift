@@ -51,7 +51,7 @@ package struct AuditedView {
     /// Another resource within the scopes that refers to this one, as a message may name it.
     package func referrer(of key: Bytes) throws -> String? {
         try view.referrers(of: key, limit: 2).first { $0.key != key }.map {
-            try db.name(of: $0, in: view) ?? "Another resource"
+            try db.name(of: $0.key, in: view) ?? "Another resource"
         }
     }
 
@@ -88,10 +88,10 @@ extension Database {
     }
 
     /// The `Type/id` for a message, which is audited as a read; nil if the resource is hidden from the caller.
-    func name(of hit: Hit, in view: SearchView) throws -> String? {
-        guard let shown = try view.resource(hit.key) else { return nil }
+    func name(of key: Bytes, in view: SearchView) throws -> String? {
+        guard let shown = try view.resource(key) else { return nil }
         audit?.noteRead(shown)
-        return hit.name
+        return String(decoding: key, as: UTF8.self)
     }
 
     /// Whether a restriction applies to a Patient, whatever the caller may see.

@@ -82,7 +82,7 @@ final class Commit: Sendable {
                 ruleCheck = nil
             }
             if db.settings.checksReferences {
-                try await ReferentialIntegrity(db: unscreened).check(&checked)
+                try await ReferentialIntegrity(db: db).check(&checked)
             }
             Self.checkInvariants(of: checked, from: writes)
             db.audit?.review?.noteWrite(breaking: rules)

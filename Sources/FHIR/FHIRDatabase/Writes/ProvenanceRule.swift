@@ -37,7 +37,7 @@ struct ProvenanceRule: Sendable {
             // `Commit` repeats this check, and would fail the whole write.
             if !sent.isRequired, db.settings.checksReferences {
                 var trial = extended
-                try await ReferentialIntegrity(db: db.unscreened).check(&trial)
+                try await ReferentialIntegrity(db: db).check(&trial)
             }
             writes = extended
             sent.note(refusal: nil)

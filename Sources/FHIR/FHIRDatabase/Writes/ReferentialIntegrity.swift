@@ -8,13 +8,19 @@ import RecordStore
 
 /// Rejects dangling references.
 struct ReferentialIntegrity: Sendable {
+    private enum Outcome: Sendable {
+        case allowed([Compare], [WriteGuard])
+        case refused(deletion: Bytes, referrer: Bytes)
+    }
+
+    /// The caller's. Its record policy decides only whether a refusal names the referrer.
     let db: Database
 
     /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
     func check(_ writes: inout WriteSet) async throws(FHIRFailure) {
         let before =
             try await writes.deletions.isEmpty || db.hasWholeViews ? [] : db.currentRevisions()
-        let (compares, guards) = try await db.withView(for: .read) { [writes] view in
+        let found: Outcome = try await db.unscreened.withView(for: .read) { [writes] view in
             try view.prefetch(writes.referencedKeys)
             let ownPatient = db.access.grant.patient.map { KeptResource.key("Patient", $0) }
             let (written, deleted) = (Set(writes.resources.map(\.key)), Set(writes.deletions))
@@ -24,9 +30,9 @@ struct ReferentialIntegrity: Sendable {
                 for key in IndexDefinition.referencedKeys(in: .object(resource.tree))
                 where !written.contains(key) && !existing.contains(key) && !past.contains(key) {
                     // A hidden target counts as missing, or the outcome would show that it exists.
-                    let target = try view.confined(to: key == ownPatient ? nil : view.confinement) {
-                        try view.resource(key)
-                    }
+                    let target: Resource? =
+                        try key == ownPatient
+                        ? view.asServer(.writeCheck) { try view.resource(key) } : view.resource(key)
                     guard !deleted.contains(key), target != nil else {
                         let isConfined = view.isConfined(ResourceKey(key)?.type ?? "")
                         throw resource.located(
@@ -42,17 +48,10 @@ struct ReferentialIntegrity: Sendable {
             let changed = written.union(deleted)
             var pastTargets: [Bytes: Set<Bytes>] = [:]
             for key in writes.deletions {
-                if let other = try view.confined(
-                    to: nil, { try Self.referrer(of: key, except: changed, &pastTargets, in: view) }
-                ) {
-                    let name: String? = try db.name(of: other, in: view)
-                    var failure = FHIRFailure(
-                        .conflicting, .businessRule,
-                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name ?? "another resource") refers to it"
-                    )
-                    failure.cause = name.map { .referredTo(by: $0) }
-                    throw failure
+                let other: Hit? = try view.asServer(.writeCheck) {
+                    try Self.referrer(of: key, except: changed, &pastTargets, in: view)
                 }
+                if let other { return .refused(deletion: key, referrer: other.key) }
             }
             var guards: [WriteGuard] = []
             if !before.isEmpty {
@@ -71,10 +70,23 @@ struct ReferentialIntegrity: Sendable {
                             query: QueryGuard([], since: view.revision))
                 ]
             }
-            return (existing.flatMap(Precondition.exists.compares), guards)
+            return .allowed(existing.flatMap(Precondition.exists.compares), guards)
         }
-        writes.observed += compares
-        writes.guards += guards
+        switch found {
+        case .allowed(let compares, let guards):
+            writes.observed += compares
+            writes.guards += guards
+        case .refused(let key, let referrer):
+            let name: String? = try await db.withView(for: .read) {
+                try db.name(of: referrer, in: $0)
+            }
+            var failure = FHIRFailure(
+                .conflicting, .businessRule,
+                "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name ?? "another resource") refers to it"
+            )
+            failure.cause = name.map { .referredTo(by: $0) }
+            throw failure
+        }
     }
 
     /// A resource that prevents the deletion of a key.
