@@ -160,7 +160,9 @@ package struct Database: Sendable {
     /// For a view that shows the resources on which the caller has the permissions.
     func audience(for permissions: SMARTPermissions) -> ViewPolicy.Audience {
         if let work = access.work { return .server(work) }
-        return .caller(access.confinement(permissions, base: configuredURL), policy?.screen)
+        let seesAll: Bool = access.grant.allowsAll(permissions, of: nil)
+        return .caller(
+            seesAll ? nil : access.confinement(permissions, base: configuredURL), policy?.screen)
     }
 
     /// Until when a search may go on that begins now.

@@ -410,7 +410,7 @@ extension SearchView {
     package func referrers(of key: Bytes, limit: Int) throws -> [Hit] {
         try watch(linksTo: key)
         var found = try unindexed(prefix: []).filter {
-            let resource = try $0.resource(in: self)
+            let resource = try $0.stored(in: self)
             return try IndexDefinition.referencedKeys(in: resource.node.json).contains(key)
                 && shows(resource, isLatest: isCurrent)
         }

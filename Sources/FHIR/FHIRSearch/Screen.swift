@@ -109,7 +109,7 @@ package final class Screen {
             return resource
         }
         if let last, last.stored === resource { return last.shown }
-        let shown = try view.confined(to: nil) {
+        let shown = try view.asServer(.policyFacts) {
             try judge(resource, isLatest ? nil : view.latestContent(after: resource), view)
         }
         last = (resource, shown)

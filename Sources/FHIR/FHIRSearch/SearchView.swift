@@ -363,7 +363,7 @@ package final class SearchView {
         }
         var names: Set<String> = []
         let specs = try ParameterSpec.all(in: activeDefinitions(code: nil)) { hit in
-            let tree = try hit.resource(in: self).tree
+            let tree = try hit.stored(in: self).tree
             names.formUnion(UnindexedParameters(definedBy: [tree]).names)
             return tree
         }
@@ -376,7 +376,7 @@ package final class SearchView {
             return shared.specs.filter { code == nil || $0.code == code }
         }
         return try ParameterSpec.all(in: activeDefinitions(code: code)) {
-            try $0.resource(in: self).tree
+            try $0.stored(in: self).tree
         }
     }
 
@@ -384,7 +384,7 @@ package final class SearchView {
         var criteria = [try criterion(equal: "active", "status", of: "SearchParameter")]
         if let code { criteria.append(try criterion(equal: code, "code", of: "SearchParameter")) }
         // Definitions apply to every caller.
-        return try confined(to: nil) { try findAll("SearchParameter", criteria) }
+        return try asServer(.definitions) { try findAll("SearchParameter", criteria) }
     }
 
     /// Whether the parameter's index terms hold its sort values.

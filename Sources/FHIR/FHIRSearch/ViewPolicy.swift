@@ -82,17 +82,19 @@ extension SearchView {
 
     /// Runs `body` without the caller's scopes and screen. Its results must not reach the caller.
     package func asServer<Value>(_ work: ServerWork, _ body: () throws -> Value) rethrows -> Value {
-        try confined(to: nil, body)
+        let outer = confinement.take()
+        defer { confinement = outer }
+        return try unscreened(body)
     }
 
-    /// Runs `body` under another confinement. nil also lifts the screen.
-    package func confined<Value>(to other: Confinement?, _ body: () throws -> Value) rethrows
+    /// Runs `body` under other scopes. The screen stays.
+    package func confined<Value>(to other: Confinement, _ body: () throws -> Value) rethrows
         -> Value
     {
         let outer = confinement
         confinement = other
         defer { confinement = outer }
-        return try other == nil ? unscreened(body) : body()
+        return try body()
     }
 
     /// Runs `body` within the caller's scopes, but without the screen.

@@ -127,18 +127,17 @@ package struct FHIRAccess: Sendable {
         return named
     }
 
-    /// The resources on which the caller has all of the permissions; nil if that is every resource.
+    /// The resources on which the caller has all of the permissions.
     ///
     /// - Parameters:
     ///   - base: `--fhir-base-url`.
     ///   - usesPatientScopes: false leaves the `patient/` scopes out.
-    package func confinement(
+    func confinement(
         _ permissions: SMARTPermissions, base: String?, usesPatientScopes: Bool = true
     )
-        -> Confinement?
+        -> Confinement
     {
-        guard !grant.allowsAll(permissions, of: nil) else { return nil }
-        return Confinement(base: base) { type in
+        Confinement(base: base) { type in
             permissions.each.map { permission in
                 rules(permission, type).filter { usesPatientScopes || $0.membership == .any }
             }

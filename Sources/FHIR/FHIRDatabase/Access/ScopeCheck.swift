@@ -181,7 +181,7 @@ struct ScopeCheck: Sendable {
         where !existing.contains(link) && !ownPatients.contains(link.target) {
             guard targets.accepted.insert(link.target).inserted else { continue }
             guard !targets.deleted.contains(link.target),
-                let target = try view.confined(to: nil, { try view.resource(link.target) }),
+                let target = try view.asServer(.writeCheck, { try view.resource(link.target) }),
                 try records.allowsLink(to: target, from: ownership.patients),
                 target.key.type != "Group" || ownership.isSubject(of: target.tree)
             else {

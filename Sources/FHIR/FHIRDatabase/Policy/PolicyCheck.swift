@@ -204,7 +204,7 @@ extension Database {
         guard let policy,
             let stored = version.content.flatMap({ Resource($0, position: version.position) })
         else { throw FHIRFailure.concealed(version.key) }
-        let facts = try view.confined(to: nil) {
+        let facts = try view.asServer(.policyFacts) {
             try policy.facts(
                 of: Filing(stored.tree), latest: view.latestContent(after: stored), in: view)
         }

@@ -56,7 +56,7 @@ package struct Definitions: Sendable {
             let relative = view.localBases(view.base).path(of: url) ?? url
             let stored =
                 relative.hasPrefix("ValueSet/")
-                ? try view.confined(to: nil) { try view.resource(Bytes(relative.utf8)) } : nil
+                ? try view.asServer(.definitions) { try view.resource(Bytes(relative.utf8)) } : nil
             do {
                 let expansion =
                     try stored.map { try terminology.expand(ValueSet(.object($0.tree))) }
@@ -85,11 +85,11 @@ struct StoredDefinitions: DefinitionSource {
 
     func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
         if type == "Questionnaire" {
-            return try view.confined(to: nil) { try questionnaire(url, version) }.map {
+            return try view.asServer(.definitions) { try questionnaire(url, version) }.map {
                 .object($0.tree)
             }
         }
-        let stored = try view.confined(to: nil) {
+        let stored = try view.asServer(.definitions) {
             try view.partitions?.definitions().canonical(type, url: url, version: version)
                 ?? view.canonical(type, url: url, version: version)
         }

@@ -193,7 +193,7 @@ extension SearchView {
     private func mayHave(
         _ type: String, _ filter: TermFilter, where matches: @escaping (Subject) -> Bool
     ) throws -> Bool {
-        let found = try confined(to: nil) {
+        let found = try asServer(.patientLookup) {
             try find(
                 type, [Criterion(matches: matches, filters: [filter]), .inOwnPartition], limit: 1,
                 workMax: work + Self.numberProofWorkMax)

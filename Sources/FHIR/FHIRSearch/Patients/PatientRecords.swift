@@ -46,7 +46,7 @@ package final class PatientRecords {
             view.state?.isPast ?? (!view.isCurrent && view.ownReader?.cut == nil)
                 || view.partitions?.known.isPast == true
         else {
-            return try view.confined(to: nil) { try body(view) }
+            return try view.asServer(.patientLookup) { try body(view) }
         }
         if let active = activeView { return try body(active) }
         let newest = try newestView ?? view.atNewestRevision()

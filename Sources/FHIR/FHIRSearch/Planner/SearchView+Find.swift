@@ -33,8 +33,14 @@ package struct Hit {
     package func resource(in view: SearchView) throws -> Resource {
         let stored = try stored(in: view)
         if isScreened, loaded != nil { return stored }
-        // A search returns no hit that is withheld.
-        return try view.screened(stored, isLatest: entry != nil || view.isCurrent) ?? stored
+        guard let shown = try view.screened(stored, isLatest: entry != nil || view.isCurrent) else {
+            // A search returns no hit that is withheld, unless its index entry lacks a label.
+            throw SearchError(
+                .damaged,
+                "The search index disagrees with the record policy about a match. POST $reindex repairs it"
+            )
+        }
+        return shown
     }
 
     func stored(in view: SearchView) throws -> Resource {

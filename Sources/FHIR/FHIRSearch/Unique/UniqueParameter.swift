@@ -54,10 +54,10 @@ package struct UniqueParameter: Sendable {
     package static func all(in view: SearchView, since revision: Revision) throws
         -> [UniqueParameter]
     {
-        try view.confined(to: nil) { try view.findAll("SearchParameter", []) }.filter {
+        try view.asServer(.definitions) { try view.findAll("SearchParameter", []) }.filter {
             ($0.loaded?.record.modRevision ?? $0.position.revision) >= revision
         }
-        .flatMap { defined(by: try $0.resource(in: view).tree) }
+        .flatMap { defined(by: try $0.stored(in: view).tree) }
     }
 
     /// Whether another SearchParameter would take over its code, and with that its index.

@@ -11,7 +11,7 @@ struct NotifiedMarks {
     /// - Parameter key: of the resource that the notification is about.
     init(on key: Bytes, in view: SearchView) throws {
         guard view.holdReads != nil,
-            let resource = try view.confined(to: nil, { try view.resource(key) })
+            let resource = try view.asServer(.patientLookup, { try view.resource(key) })
         else { return }
         self = try NotifiedMarks(on: resource, isEvent: true, in: view)
         if try view.awaitsReview(resource) { reasons.append(.mergeWrite) }
