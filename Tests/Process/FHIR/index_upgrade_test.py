@@ -3,7 +3,9 @@
 With --released DIR the old member runs that release. Without it, it runs this build with `--max-cluster-level 5`.
 """
 
+import itertools
 import json
+import secrets
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -38,6 +40,31 @@ def race(cluster, numbers):
     return set.union(*found)
 
 
+def page_at_each_member(cluster, base):
+    """Follows the links of a search and of two histories, and an export's checkpoint, each at another member than the last."""
+    servers = [fhir.Server(node.fhir.removesuffix("fhir") + base) for node in cluster.nodes]
+    photo = {"contentType": "image/png", "data": "AAAA" * 150_000}
+    for name in "abcdaaa":
+        body = {"resourceType": "Practitioner", "id": name, "name": [{"text": secrets.token_hex(4)}], "photo": [photo]}
+        eventually("a write", lambda name=name, body=body: servers[1].put(f"Practitioner/{name}", body).status in (200, 201))
+    for path, expected in (("?_sort=_id&", "abcd"), ("/_history?", "aaadcba"), ("/a/_history?", "aaaa")):
+        path, found = f"Practitioner{path}_count=1&_elements=id", ""
+        for server in itertools.islice(itertools.cycle(servers), len(expected)):
+            page = json.loads(server.get(path).body)
+            found += "".join(entry["resource"]["id"] for entry in page["entry"])
+            path = next((link["url"].split("/", 4)[4] for link in page["link"] if link["relation"] == "next"), None)
+        assert (found, path) == (expected, None)
+    job = servers[0].get("$export?_type=Practitioner", Prefer="respond-async").headers["content-location"].split("=")[1]
+    file = f"$export-file?_jobId={job}&_file=Practitioner"
+    for first, second in itertools.permutations(servers[:2]):
+        lines = [json.loads(line) for line in first.get(file, Prefer="checkpoints").body.splitlines()]
+        cut = next(number for number, line in enumerate(lines) if "checkpoint" in line)
+        rest = [json.loads(line) for line in second.get(f"{file}&_after={lines[cut]['checkpoint']}").body.splitlines()]
+        assert sorted(line["id"] for line in lines[:cut] + rest) == list("abcd")
+    for server in servers:
+        server.close()
+
+
 def test_record_terms_end_when_the_level_rises(clusters, pytestconfig):
     cluster, released = clusters.new(sandbox=False, flags=["--corrupt-check-time", "1s"]), pytestconfig.option.released
     old, new, _ = cluster.nodes
@@ -52,6 +79,10 @@ def test_record_terms_end_when_the_level_rises(clusters, pytestconfig):
     with check("members of both releases create no duplicate, and the new one refuses a query by the terms"):
         keys |= race(cluster, range(3, 23))
         assert "Patient?family=VALUE" in failure(cluster.client(new, "fhir").query, FAMILY)[1]
+    with check("members of both releases follow each other's links and checkpoints, and answer each other's calls"):
+        cluster.ok("keyspace", "create", "fhir-parts", "--partitions", 3, "--replicas", 1)
+        for base in ("fhir", "fhir-parts"):
+            page_at_each_member(cluster, base)
     if released:
         with check("the old member finds every patient, and its conditions have one outcome everywhere"):
             client = cluster.client(old, "fhir")
