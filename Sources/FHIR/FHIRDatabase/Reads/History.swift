@@ -62,7 +62,7 @@ package struct History: Sendable {
         _ type: String?, _ id: String?, query: [QueryItem], count: Int, token: String?
     ) async throws(FHIRFailure) -> HistoryPage {
         if token == nil { try await db.refuseUndoneTimes(in: query) }
-        let path: String = [type, id].compactMap(\.self).joined(separator: "/")
+        let path: String = id.map { "\(type ?? "")/\($0)" } ?? type ?? ""
         let request = PageToken.Request(path: path)
         let start: PagePosition =
             if let token { try PagePosition(token: token, of: request, in: db) } else {

@@ -31,8 +31,10 @@ enum PageToken {
         var wire = ByteWriter(reserving: 64)
         start.revisions.write(to: &wire)
         start.cursors.write(to: &wire)
-        // The last of these is unused.
-        wire.put(start.offset ?? 0, start.now, false)
+        (start.offset ?? 0).write(to: &wire)
+        start.now.write(to: &wire)
+        // This field is unused.
+        wire.write(false)
         start.moments?.write(to: &wire)
         return ContinuationToken.seal(wire.bytes, for: request.identity(incarnation))
     }

@@ -95,7 +95,9 @@ struct SearchPager: Sendable {
         _ asked: SearchsetRequest, ignoring ignored: Set<QueryItem>, _ db: Database
     ) -> PageToken.Request {
         PageToken.Request(
-            path: asked.path, items: asked.selecting.filter { !ignored.contains($0) },
+            path: asked.path,
+            items: ignored.isEmpty
+                ? asked.selecting : asked.selecting.filter { !ignored.contains($0) },
             isWithinOneRecord: db.isWithinOneRecord(asked.target))
     }
 

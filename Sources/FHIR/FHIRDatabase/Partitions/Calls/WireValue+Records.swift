@@ -4,7 +4,7 @@ import Primitives
 import RecordModel
 
 extension Revision: WireValue {
-    func write(to wire: inout ByteWriter) { wire.put(Int(rawValue)) }
+    func write(to wire: inout ByteWriter) { Int(rawValue).write(to: &wire) }
 
     init(from wire: inout ByteReader) throws {
         self.init(Int64(try Int(from: &wire)))
@@ -12,7 +12,10 @@ extension Revision: WireValue {
 }
 
 extension VersionPosition: WireValue {
-    func write(to wire: inout ByteWriter) { wire.put(revision, Int(subRevision)) }
+    func write(to wire: inout ByteWriter) {
+        revision.write(to: &wire)
+        Int(subRevision).write(to: &wire)
+    }
 
     init(from wire: inout ByteReader) throws {
         self.init(revision: try wire.take(), subRevision: UInt32(clamping: try Int(from: &wire)))
@@ -146,7 +149,9 @@ extension FHIRAccess: WireValue {
 extension Search.Cursor: WireValue {
     func write(to wire: inout ByteWriter) {
         switch self {
-        case .after(let position): wire.put(true, position)
+        case .after(let position):
+            wire.write(true)
+            position.write(to: &wire)
         case .offset(let offset): wire.put(false, offset)
         }
     }

@@ -102,6 +102,10 @@ extension Array: WireValue where Element: WireValue {
 extension Dictionary: WireValue where Key: WireValue & Comparable, Value: WireValue {
     func write(to wire: inout ByteWriter) {
         count.write(to: &wire)
+        if count == 1, let (key, value) = first {
+            key.write(to: &wire)
+            return value.write(to: &wire)
+        }
         for (key, value) in sorted(by: { $0.key < $1.key }) { wire.put(key, value) }
     }
 

@@ -88,7 +88,9 @@ struct SearchCall: PagedCall {
         let target: SearchTarget = try mode == .condition ? .type(path) : SearchTarget(path: path)
         var replica: Partition = partition
         // An identifier also finds a held resource, which would otherwise be created again.
-        if mode == .condition, items.allSatisfy({ Screen.identifyingCodes.contains($0.name) }) {
+        if mode == .condition, partition.db.holdMode < .unscreened,
+            items.allSatisfy({ Screen.identifyingCodes.contains($0.name) })
+        {
             replica.db = partition.db.relaxingHolds(to: .unscreened)
         }
         var (reply, snapshot) = try await ViewRunner(replica).run(
