@@ -47,11 +47,13 @@ struct Everything: Sendable {
             let gap =
                 try type == "Group" ? db.members(ofGroup: id, at: view.now, in: view)?.warning : nil
             let warnings: [String] = [gap, merged].compactMap(\.self)
+            let dispute: String =
+                try isDisputed && view.patientRecords.isBareNumber(id ?? "")
+                ? "The Patients that have this NHS number are left out with their resources, because their details differ"
+                : "Resources that are filed only by this patient's NHS number are left out, because a different Patient has it too"
             return (
                 found.filter { types?.contains($0.key.type) != false },
-                isDisputed
-                    ? "Resources that are filed only by this patient's NHS number are left out, because a different Patient has it too"
-                    : warnings.isEmpty ? nil : warnings.joined(separator: ". ")
+                isDisputed ? dispute : warnings.isEmpty ? nil : warnings.joined(separator: ". ")
             )
         }
     }

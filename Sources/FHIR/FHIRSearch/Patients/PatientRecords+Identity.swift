@@ -184,7 +184,7 @@ extension PatientRecords {
     {
         let claimants = try given.flatMap { number -> [String] in
             let found = try holders(of: number)
-            return try found.isEmpty
+            return try found.isEmpty || lacksCopy(ofNumber: number)
                 ? patients(withIdentifier: "\(NHSNumber.system)|\(number)").map(\.key.id)
                 : Array(found)
         }

@@ -35,6 +35,9 @@ extension PatientRecords {
                 claimants.dropFirst().allSatisfy({ Self.isSamePerson($0.tree, first.tree) })
             {
                 holders = Set(claimants.map(\.key.id))
+            } else if isID, try followsRegistry() {
+                // The registry's Patient has that id, although the base has no copy of it.
+                holders = [number]
             }
         } else if listed.count == 1 {
             holders = [listed[0].key.id]
@@ -58,7 +61,9 @@ extension PatientRecords {
 
     /// Whether the Patient has an NHS number that does not count, because a different person has it too.
     package func hasDisputedNumber(_ id: String) throws -> Bool {
-        try claimedNumbers(of: id) != numbers(of: id)
+        guard try isBareNumber(id) else { return try claimedNumbers(of: id) != numbers(of: id) }
+        return try lacksCopy(ofNumber: id)
+            && !patients(withIdentifier: "\(NHSNumber.system)|\(id)").isEmpty
     }
 
     func claimedNumbers(of id: String) throws -> Set<String> {

@@ -32,9 +32,9 @@ extension PatientRecords {
         try NHSNumber.isValid(id) && followsRegistry() && patient(id) == nil
     }
 
-    /// Whether no Patient here has the NHS number, so that the number stands for the registry's Patient.
+    /// Whether no Patient here holds the NHS number, so that the number stands for the registry's Patient.
     func lacksCopy(ofNumber number: String) throws -> Bool {
-        try isBareNumber(number) && holders(of: number) == [number]
+        try isBareNumber(number) && holders(of: number).contains(number)
     }
 
     /// The NHS number in a URL of the registry's Patient.

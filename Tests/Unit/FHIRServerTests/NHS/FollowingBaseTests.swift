@@ -161,6 +161,44 @@ private func searches(for number: String) -> [String] {
         }
     }
 
+    @Test(arguments: layouts) func unlikeCopiesDoNotHideTheNumbersRecords(layout: ServiceLayout)
+        async throws
+    {
+        try await Site.run(layout) { site in
+            let ids: [String] = try await site.allergies("c", of: current)
+            try await site.copy("ada", of: current)
+            try await site.store(
+                "AllergyIntolerance/local", "'patient':{'reference':'Patient/ada'}")
+            try await site.copy("bob", of: current)
+            #expect(try await site.ids("AllergyIntolerance?patient=\(current)") == ids)
+            #expect(try await site.ids("AllergyIntolerance?patient=bob") == [])
+            #expect(
+                try await site.ids("Patient/\(current)/$everything?_type=AllergyIntolerance")
+                    == ids + ["outcome"])
+            try await site.login(current).expect("403 GET \(site.url)AllergyIntolerance")
+            try await site.copy("bob", of: stranger)
+            for query in searches(for: current) {
+                #expect(try await site.ids(query) == ids + ["local"], "\(query)")
+            }
+            #expect(
+                try await site.ids("AllergyIntolerance", as: site.login(current))
+                    == ["c0", "c1", "c2", "local"])
+        }
+    }
+
+    @Test(arguments: layouts) func aViewCoversEveryNumber(layout: ServiceLayout) async throws {
+        try await Site.run(layout) { site in
+            let ids: [String] = try await site.allergies("f", of: former)
+            try await site.allergies("s", of: stranger)
+            try await site.merge()
+            let reply = try await site.nurse.run(
+                "POST \(site.url)$sql-run?_format=json&patient=Patient/\(current) {'resourceType':'ViewDefinition','status':'active','resource':'AllergyIntolerance','select':[{'column':[{'name':'id','path':'getResourceKey()'}]}]}"
+            )
+            #expect(
+                reply.body.array?.compactMap { $0["id"]?.string }.sorted() == ids, "\(reply.issue)")
+        }
+    }
+
     @Test(arguments: layouts) func aPatientSignsInWithoutACopy(layout: ServiceLayout) async throws {
         try await Site.run(layout) { site in
             try await site.allergies("f", of: former)
