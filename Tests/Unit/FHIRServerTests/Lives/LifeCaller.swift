@@ -21,6 +21,8 @@ struct LifeCaller {
     let kind: Kind
     /// The NHS number in an app's token.
     var patient: String?
+    /// The token says that it names an NHS number, and not the id of a Patient.
+    var signsInByNumber = false
 
     var isUser: Bool { [.user, .trusted, .emergency].contains(kind) }
 
@@ -38,7 +40,8 @@ struct LifeCaller {
             case .patient, .stranger:
                 "patient/*.cruds spine/pds.patient spine/restricted spine/override"
             }
-        return scopes.map { "Bearer \(kind);\(patient ?? "");\($0)" }
+        let actor: String = signsInByNumber ? TestGatekeeper.login : kind.rawValue
+        return scopes.map { "Bearer \(actor);\(patient ?? "");\($0)" }
     }
 
     func administers(on channel: Channel) -> Bool {

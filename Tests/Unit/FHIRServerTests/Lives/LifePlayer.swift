@@ -46,6 +46,7 @@ final class LifePlayer {
             ?? record
         if kind == .patient || kind == .stranger {
             caller.patient = model.records[model.survivor(kind == .patient ? record : other)].number
+            caller.signsInByNumber = pick([true, false])
         }
         for row in rows {
             observer.place = "step \(step), \(row.place)"
