@@ -155,8 +155,6 @@ package struct Database: Sendable {
         acting(for: .server(work)).relaxingHolds(to: .unscreened)
     }
 
-    var anonymous: Database { asServer(.patientLookup) }
-
     /// For a view that shows the resources on which the caller has the permissions.
     func audience(for permissions: SMARTPermissions) -> ViewPolicy.Audience {
         if let work = access.work { return .server(work) }

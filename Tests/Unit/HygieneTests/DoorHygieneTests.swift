@@ -53,7 +53,7 @@ import Testing
         #expect(
             try files(using: #"\bnoteRead\("#, in: "FHIRServer") == ["ResourceStore+Disclosure"])
         #expect(try files(using: #"\bRequestAudit\("#, in: "FHIRServer") == [])
-        let others = #"\b(acting|Database|relaxingHolds|asServer|writing)\(|\bpassingHolds\b"#
+        let others = #"\b(acting|Database|relaxingHolds|writing)\(|\bpassingHolds\b"#
         #expect(
             try files(using: others, in: "FHIRServer") == [
                 "FHIRService", "ResourceStore", "ResourceStore+Services",

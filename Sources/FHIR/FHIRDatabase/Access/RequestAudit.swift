@@ -108,7 +108,7 @@ package final class RequestAudit: Sendable {
     package let review: PolicyReview?
     private let emergencyReason: String?
     /// Without confinement, since a denied request is recorded under the patient that it asked about.
-    private var db: Database { base.anonymous }
+    private var db: Database { base.asServer(.audit) }
     private let base: Database
     private let state = Mutex(State())
 

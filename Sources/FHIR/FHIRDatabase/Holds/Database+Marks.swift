@@ -57,12 +57,12 @@ extension Database {
             let options = ViewOptions(
                 isLinearizable: !hasWholeViews, isBrief: names.count == 1)
             do throws(FHIRFailure) {
-                let found = try await ViewRunner(anonymous).run(options) { view in
+                let found = try await ViewRunner(asServer(.patientLookup)).run(options) { view in
                     try some.map { try view.notices(on: [$0], withInvalidation: withInvalidation) }
                 }
                 known.merge(zip(some, found.value)) { $1 }
             } catch {
-                let marks: [RecoveryHold.Reason]? = try? await anonymous.withView {
+                let marks: [RecoveryHold.Reason]? = try? await asServer(.patientLookup).withView {
                     try $0.marks(onAny: some)
                 }
                 for name in some {

@@ -67,7 +67,7 @@ struct LinkRule: Sendable {
         guard !changes.isEmpty else { return }
         let people: [String: PatientIdentity]
         do {
-            people = try await db.anonymous.withView { [changes] view in
+            people = try await db.asServer(.writeCheck).withView { [changes] view in
                 try (changes.map(\.id) + changes.compactMap(\.after)).reduce(into: [:]) {
                     $0[$1] = try view.patientRecords.identity(ofPatient: $1)
                 }
@@ -78,7 +78,8 @@ struct LinkRule: Sendable {
             for change in changes {
                 writes.warnings[change.key] =
                     "The effect on the Patients that are merged with this one was not checked"
-                let content: JSONObject? = try await db.anonymous.lastVersion(of: change.key)?
+                let content: JSONObject? = try await db.asServer(.writeCheck).lastVersion(
+                    of: change.key)?
                     .parsedContent
                 guard let next = content.flatMap(PatientIdentity.successor) else { continue }
                 let advice: String = try await mark(

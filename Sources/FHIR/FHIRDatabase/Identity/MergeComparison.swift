@@ -143,7 +143,7 @@ extension MergeComparison {
             }
         }
         if !linking.isEmpty {
-            let (compared, fence) = try await db.anonymous.withView { [earlier] view in
+            let (compared, fence) = try await db.asServer(.writeCheck).withView { [earlier] view in
                 try (
                     comparisons(of: linking, written, earlier, in: view),
                     view.record(PatientMerge.fenceKey)
@@ -216,7 +216,7 @@ extension MergeComparison {
         to created: [KeptResource], _ written: [String: JSONObject], in db: Database
     ) async throws(FHIRFailure) -> [String: [[JSONObject]]] {
         guard !created.isEmpty else { return [:] }
-        return try await db.anonymous.withView(linearizable: false) { view in
+        return try await db.asServer(.writeCheck).withView(linearizable: false) { view in
             // Without the index, each new Patient would cost a read of all others.
             guard view.isIndexed || !view.traits.isAllLocal else { return [:] }
             return try created.reduce(into: [:]) { found, target in

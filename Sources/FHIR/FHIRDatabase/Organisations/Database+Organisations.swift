@@ -14,7 +14,7 @@ package struct DirectoryReader: Sendable {
         precondition(prefix.starts(with: source.keyPrefix), "the prefix is outside the directory")
         let scan = ScanCall(prefixes: [prefix])
         guard db.settings.bases != nil, let name = db.settings.directoryBase else {
-            return try await db.anonymous.call(scan, in: PartitionLayout.first)
+            return try await db.asServer(.service).call(scan, in: PartitionLayout.first)
         }
         return try await db.send(
             scan, toBase: name, failing: "the directory cannot be read in base"

@@ -94,7 +94,7 @@ final class DefinitionLease: Sendable {
             return state
         }
         guard let known else { return }
-        let db = requester.anonymous
+        let db = requester.asServer(.definitions)
         Task.detached { [self] in
             var next = known
             do {

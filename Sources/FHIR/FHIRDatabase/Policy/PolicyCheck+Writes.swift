@@ -28,7 +28,9 @@ extension PolicyCheck {
         let isAdvisory =
             caller.mode == .counting || caller.rights.isSuperset(of: [.override, .restricted])
         do {
-            let found = try await db.anonymous.withView(linearizable: caller.mode == .enforced) {
+            let found = try await db.asServer(.policyFacts).withView(
+                linearizable: caller.mode == .enforced
+            ) {
                 view in
                 try view.prefetch(
                     changes.filter { $0.resource?.hasNewID != true }.map(\.key),

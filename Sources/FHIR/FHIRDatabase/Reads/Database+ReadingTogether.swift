@@ -48,7 +48,8 @@ extension Database {
     package func areCurrent(_ records: [SealedRecord]) async throws(FHIRFailure) -> Bool {
         let versions: [(key: Bytes, revision: Revision)] = records.map { ($0.key, $0.version) }
         // Each key's versions only rise, so the partitions need not agree.
-        return try await ViewRunner(anonymous).run(ViewOptions(isRechecked: true)) { view in
+        return try await ViewRunner(asServer(.writeCheck)).run(ViewOptions(isRechecked: true)) {
+            view in
             try view.prefetch(versions.map(\.key))
             return try versions.allSatisfy { try view.record($0.key)?.modRevision == $0.revision }
         }.value

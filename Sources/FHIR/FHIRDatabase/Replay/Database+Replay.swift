@@ -21,7 +21,7 @@ extension Database {
                 let count = max(1, rest.prefix { !$0.changesDefinitions }.count)
                 let target = BaseReplay(
                     db: self, mayExpunge: options.mayExpunge,
-                    unique: try await anonymous.withView { try UniqueParameters($0).all })
+                    unique: try await asServer(.recovery).withView { try UniqueParameters($0).all })
                 outcomes += try await Replayer.run(Array(rest.prefix(count)), on: target, options)
                 rest = rest.dropFirst(count)
             }

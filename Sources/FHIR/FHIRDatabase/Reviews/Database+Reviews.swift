@@ -43,7 +43,7 @@ extension Database {
         }
         var page = ReviewPage()
         for (number, range) in ranges.enumerated().dropFirst(index) where page.next == nil {
-            let records: [Record] = try await anonymous.call(
+            let records: [Record] = try await asServer(.recovery).call(
                 HoldsCall(prefix: range.prefix, after: after), in: range.partition)
             page.marks += records.compactMap { RecoveryHold(key: $0.key, value: $0.value) }
             if page.marks.count >= RecoveryHold.batchMax, let last = records.last {
@@ -135,7 +135,7 @@ extension Database {
         _ = try await send(.unlist(records, patients: people), to: mount)
         guard let registry = services.remoteRegistry,
             people.contains(where: { NHSNumber.isValid($0) }),
-            try await anonymous.withView({ try $0.patientRecords.followsRegistry() })
+            try await asServer(.recovery).withView({ try $0.patientRecords.followsRegistry() })
         else { return }
         let names: [String] = [mount] + (settings.formerBase.map { [$0.name] } ?? [])
         _ = try await send(
@@ -146,7 +146,7 @@ extension Database {
     /// - Parameter entries: of one patient.
     func unlist(_ entries: [RecoveryHold]) async throws(FHIRFailure) {
         for start in stride(from: 0, to: entries.count, by: RecoveryHold.batchMax) {
-            try await anonymous.clearHolds(
+            try await asServer(.recovery).clearHolds(
                 Array(entries[start...].prefix(RecoveryHold.batchMax)),
                 in: layout.home(of: entries[start].markedPatient))
         }
@@ -164,7 +164,7 @@ extension Database {
     {
         var (all, page): ([Record], [Record]) = ([], [])
         repeat {
-            page = try await anonymous.call(
+            page = try await asServer(.recovery).call(
                 HoldsCall(prefix: reason.keyPrefix(on: name), after: all.last?.key ?? []),
                 in: partition)
             all += page
@@ -175,11 +175,13 @@ extension Database {
     private func marks(beside record: String) async throws(FHIRFailure) -> [RecoveryHold] {
         guard ResourceKey(Bytes(record.utf8)) != nil else { return [] }
         return try await marks(
-            .mergeWrite, on: record, in: anonymous.partition(of: Bytes(record.utf8)))
+            .mergeWrite, on: record, in: asServer(.recovery).partition(of: Bytes(record.utf8)))
     }
 
     private func aliases(of patient: String) async throws(FHIRFailure) -> [String] {
-        try await anonymous.withView { try $0.patientRecords.aliases(of: patient).sorted() }
+        try await asServer(.recovery).withView {
+            try $0.patientRecords.aliases(of: patient).sorted()
+        }
     }
 
     /// The list names records that the policy may hide, so it is for those who may merge.

@@ -42,13 +42,14 @@ extension Database {
         async throws(FHIRFailure) -> [RecoveryHold]
     {
         let key: Bytes = KeptResource.key("Patient", id)
-        let stored: RecordVersion? = try await anonymous.lastVersion(of: key)
+        let stored: RecordVersion? = try await asServer(.recovery).lastVersion(of: key)
         var (names, since): (Set<String>, UInt64) = (Set(person.ids), .max)
         if isDeletion, let tree = stored?.parsedContent {
             names.formUnion(PatientMentions.numbers(of: tree).filter { ResourceID.isValid($0) })
         }
         for linked in isDeletion ? Array(person.ids.dropFirst()) : [id] {
-            since = min(since, try await anonymous.mergeStart(of: linked)?.time.microseconds ?? 0)
+            since = min(
+                since, try await asServer(.recovery).mergeStart(of: linked)?.time.microseconds ?? 0)
         }
         return pendingMarks(on: names, since: since, for: key, at: stored?.modRevision ?? .none)
     }
@@ -59,14 +60,17 @@ extension Database {
         guard holdMode != .passed, clusterLevel < .six else { return [] }
         let found: PatientIdentity?
         do throws(FHIRFailure) {
-            found = try await anonymous.withView { try $0.patientRecords.identity(ofPatient: id) }
+            found = try await asServer(.recovery).withView {
+                try $0.patientRecords.identity(ofPatient: id)
+            }
         } catch {
             // A damaged Patient can be erased.
             guard error.isTransient else { return [] }
             throw error
         }
         guard let person = found, person.ids.count > 1,
-            try await anonymous.lastVersion(of: KeptResource.key("Patient", id))?.isExpunge == false
+            try await asServer(.recovery).lastVersion(of: KeptResource.key("Patient", id))?
+                .isExpunge == false
         else { return [] }
         // Keys of their own, so that `withdraw` cannot delete the marks of another request.
         let attempt: String = randomResourceID()
@@ -83,7 +87,8 @@ extension Database {
     func withdraw(_ marks: [RecoveryHold], after failure: FHIRFailure) async -> FHIRFailure {
         do throws(FHIRFailure) {
             for mark in marks {
-                try await anonymous.clearHolds([mark], in: layout.home(of: mark.markedPatient))
+                try await asServer(.recovery).clearHolds(
+                    [mark], in: layout.home(of: mark.markedPatient))
             }
             return failure
         } catch {
@@ -129,7 +134,8 @@ extension Database {
             do { try await listWrites(for: pending, in: base) } catch { failure = failure ?? error }
         }
         if let failure { throw failure }
-        try await anonymous.clearHolds([pending], in: layout.home(of: pending.markedPatient))
+        try await asServer(.recovery).clearHolds(
+            [pending], in: layout.home(of: pending.markedPatient))
     }
 
     private func listWrites(for pending: RecoveryHold, in base: String) async throws(FHIRFailure) {
@@ -145,7 +151,9 @@ extension Database {
             }
             let txn = TxnRequest(compares: [isPending], success: entries)
             // If somebody else has finished the list, a reviewer may have cleared these records already.
-            guard try await anonymous.prepare([layout.home(of: pending.markedPatient): txn]).isEmpty
+            guard
+                try await asServer(.recovery).prepare([layout.home(of: pending.markedPatient): txn])
+                    .isEmpty
             else { return }
             _ = try await send(.mark(found.records.map(pending.marking)), to: base)
         } while page != nil
@@ -165,7 +173,7 @@ extension Database {
             let registry = services.remoteRegistry
         else { return nil }
         do throws(FHIRFailure) {
-            guard let person = try await anonymous.identity(of: name),
+            guard let person = try await asServer(.recovery).identity(of: name),
                 !Set(person.ids).isSuperset(of: writes.mergedInRegistry)
             else { return nil }
             let marks: [RecoveryHold] = pendingMarks(

@@ -30,7 +30,7 @@ enum ReviewCall: PartitionCall {
     func run(on partition: Partition) async throws -> Reply { try await run(in: partition.db) }
 
     func run(in given: Database) async throws(FHIRFailure) -> Reply {
-        do { return try await step(in: given.anonymous.passingHolds) } catch {
+        do { return try await step(in: given.asServer(.recovery).passingHolds) } catch {
             // The closed side of a move or a mirror must not keep the registry's review open.
             guard error.cause == .closed, given.settings.isCalled, given.services.isEmpty else {
                 throw error

@@ -231,7 +231,7 @@ final class Commit: Sendable {
     /// tell a deleted key from an unused one, so this read must not be stale.
     private func remains(ofDeleted keys: [Bytes]) async throws(FHIRFailure) -> [Bytes: JSONObject] {
         guard !keys.isEmpty else { return [:] }
-        return try await db.anonymous.withView { view in
+        return try await db.asServer(.writeCheck).withView { view in
             try keys.reduce(into: [:]) { found, key in
                 let name: ResourceKey? = ResourceKey(key)
                 found[key] = try name.flatMap {

@@ -67,7 +67,7 @@ extension Database {
         var isSent = false
         do throws(FHIRFailure) {
             let holder: Int = try await partition(of: key)
-            if !pending.isEmpty { try await anonymous.placeHolds(pending) }
+            if !pending.isEmpty { try await asServer(.recovery).placeHolds(pending) }
             isSent = true
             return try await call(ExpungeCall(key: key), in: holder)
         } catch {

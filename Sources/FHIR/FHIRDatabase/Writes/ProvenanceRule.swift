@@ -90,19 +90,20 @@ struct ProvenanceRule: Sendable {
     private func deletedVersions(_ writes: inout WriteSet) async throws(FHIRFailure) -> [Target] {
         let keys = writes.deletions
         guard !keys.isEmpty else { return [] }
-        let found: [(target: Target?, compares: [Compare])] = try await db.anonymous.withView {
-            view in
-            try view.prefetch(keys)
-            return try keys.map { key in
-                let record = try view.record(key)
-                let target: Target? = record.map {
-                    Target(
-                        key, version: "\($0.modRevision)",
-                        Filing((try? JSONParser.parse($0.value))?.object ?? JSONObject()))
+        let found: [(target: Target?, compares: [Compare])] = try await db.asServer(.writeCheck)
+            .withView {
+                view in
+                try view.prefetch(keys)
+                return try keys.map { key in
+                    let record = try view.record(key)
+                    let target: Target? = record.map {
+                        Target(
+                            key, version: "\($0.modRevision)",
+                            Filing((try? JSONParser.parse($0.value))?.object ?? JSONObject()))
+                    }
+                    return (target, Precondition(unchanged: record).compares(key))
                 }
-                return (target, Precondition(unchanged: record).compares(key))
             }
-        }
         let pinned = Set(writes.compares)
         writes.compares += found.flatMap(\.compares).filter { !pinned.contains($0) }
         return found.compactMap(\.target)

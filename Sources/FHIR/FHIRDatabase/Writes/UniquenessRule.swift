@@ -132,7 +132,7 @@ struct UniquenessRule: Sendable {
             let definition: JSONObject? = definitions.first { $0["id"]?.string == unique.source }
             let unchanged = try await survey.run(unique, definition ?? JSONObject(), in: db) {
                 keys throws(FHIRFailure) in
-                try await db.anonymous.withView { view in
+                try await db.asServer(.writeCheck).withView { view in
                     var check = UniquenessCheck(
                         view, writing: [],
                         deleting: writes.resources.map(\.key) + writes.deletions + vacating)

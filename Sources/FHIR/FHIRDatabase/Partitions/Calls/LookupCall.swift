@@ -75,7 +75,8 @@ struct LookupCall: PartitionCall {
                 snapshot.add(result.revision, result.reading, of: partition.number)
             }
             let own = Partition(
-                db: partition.db.anonymous, number: partition.number, records: partition.records,
+                db: partition.db.asServer(.partitionLookup), number: partition.number,
+                records: partition.records,
                 caches: partition.caches, snapshot: snapshot)
             let (found, walked): ([Set<Bytes>], PartitionSnapshot) = try await ViewRunner(own).run(
                 ViewOptions(isLinearizable: false)
