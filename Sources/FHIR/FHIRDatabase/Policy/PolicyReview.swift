@@ -81,7 +81,10 @@ package final class PolicyReview: Sendable {
             noted.read.formUnion(found ?? [.unchecked])
         }
         let isEnforced = caller.mode == .enforced
-        let read = noted.read.filter(caller.mayOverride)
+        // Any right may have been used for a disclosure that could not be judged.
+        let read = noted.read.filter {
+            $0 == .unchecked ? !caller.rights.isEmpty : caller.mayOverride($0)
+        }
         let written = noted.written.filter { isEnforced || caller.mayOverride($0) }
         let metrics = db.settings.metrics
         for rule in (isEnforced ? read : noted.read).union(noted.written)

@@ -79,6 +79,8 @@ package struct PatientClues: Sendable {
         let (content, type, mentions) = (filing.tree, filing.type, filing.mentions)
         add(filing, asOwnerOf: key.map { [$0] } ?? [])
         guard RecordTypes.personal.contains(type) else { return }
+        // Only a later version may say who a Person is.
+        if type == "Person", let key { targets[key, default: []].insert(key) }
         let isAttachment = RecordTypes.attachments.contains(type)
         guard
             mentions.ids.isEmpty && mentions.numbers.isEmpty || isAttachment || type == "Provenance"
@@ -119,8 +121,15 @@ package struct PatientClues: Sendable {
         let mentions = filing.mentions
         ids.add(mentions.ids)
         for number in mentions.numbers { add(nhsNumber: number) }
-        guard !keys.isEmpty else { return }
         var people: Set<String> = mentions.ids
+        if filing.type == "Person" || filing.type == "RelatedPerson" {
+            // It shows the details of the person who has that number.
+            for number in PatientMentions.numbers(of: filing.tree) {
+                add(nhsNumber: number)
+                if filing.type == "Person" { people.insert(number) }
+            }
+        }
+        guard !keys.isEmpty else { return }
         people.add(mentions.numbers)
         guard !people.isEmpty else { return }
         if people.count > 1 {
