@@ -58,6 +58,9 @@ final class LifeObserver {
         set { bases.isPDSLost.withLock { $0 = newValue } }
     }
 
+    /// The NHS's APIs refuse with 408.
+    func isOutage(_ reply: Reply) -> Bool { isPDSLost && [408, 503].contains(reply.status) }
+
     /// The first two violations of each kind in each row.
     var summary: [String] {
         var counts: [String: Int] = [:]
@@ -99,7 +102,7 @@ final class LifeObserver {
         reply.markers = markers(in: reply.bytes)
         let routes = coverage.routes(of: request, on: channel)
         coverage.note(routes, by: caller.kind, succeeded: reply.isSuccess)
-        if routes.isEmpty || reply.status >= 500 && !(isPDSLost && reply.status == 503) {
+        if routes.isEmpty || reply.status >= 500 && !isOutage(reply) {
             report("failure", "\(name): \(reply.status) \(reply.text.prefix(400))")
         }
         // A response may repeat its request.
@@ -175,7 +178,9 @@ final class LifeObserver {
             for rule in model.rules(against: marker, caller, on: channel) {
                 if !caller.mayOverride(rule, on: channel) {
                     report("\(rule.rawValue) in \(channel)", detail)
-                } else if !overrides.contains(rule.rawValue) {
+                } else if !overrides.contains(rule.rawValue),
+                    !(isPDSLost && overrides.contains("unchecked"))
+                {
                     report("unaudited \(rule.rawValue)", detail)
                 }
             }

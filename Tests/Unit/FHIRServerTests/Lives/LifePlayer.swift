@@ -153,7 +153,7 @@ final class LifePlayer {
     ) throws -> String? {
         var response: String { "\(reply.status) \(reply.text.prefix(500))" }
         if mayLackRecords, [.ok, .overrides, .whole].contains(row.check) { return nil }
-        if observer.isPDSLost, reply.status == 503 { return nil }
+        if observer.isOutage(reply) { return nil }
         switch row.check {
         case .any, .blind, .exports: return nil
         case .ok, .subscribes: return reply.isSuccess ? nil : response

@@ -60,7 +60,7 @@ struct RouteCoverage {
             Self.notifications.fhir, Self.notifications.pds, Self.notifications.eps,
         ]
         // These need a document bucket. Tests/Process/FHIR/documents_test.py checks their scopes, policy and audit.
-        // The lives have no Binary, and BinaryProtectionTests checks `$unprotect`.
+        // BinaryProtectionTests checks `$unprotect`.
         where !succeeded.contains(route)
             && !["$content", "$unprotect"].contains(where: route.hasSuffix)
         {
