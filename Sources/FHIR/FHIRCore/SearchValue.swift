@@ -2,6 +2,7 @@
 package enum SearchValue {
     /// Splits at a character that no backslash stands before. The parts keep their escapes.
     package static func split(_ text: String, at separator: Unicode.Scalar) -> [String] {
+        guard text.unicodeScalars.contains(separator) else { return [text] }
         var parts: [String] = []
         var part = String.UnicodeScalarView()
         var escaped = false

@@ -86,11 +86,13 @@ package struct History: Sendable {
                 return (found, snapshot)
             }.value
         }
-        var next: PagePosition? = PagePosition(
-            revisions: found.snapshot.revisions, moments: found.snapshot.moments
-        ).advanced(by: 0, to: found.cursors)
-        if db.hasWholeViews, id == nil {
-            next?.revisions = [PartitionLayout.first: found.reply.revision]
+        var next: String?
+        if !found.cursors.isEmpty {
+            next = PagePosition(
+                revisions: db.hasWholeViews && id == nil
+                    ? [PartitionLayout.first: found.reply.revision] : found.snapshot.revisions,
+                cursors: found.cursors, moments: found.snapshot.moments
+            ).token(of: request, in: db)
         }
         let versions: [RecordVersion] = found.reply.page.items.map(\.value)
         for version in versions where ResourceKey(version.key) != nil {
@@ -98,7 +100,7 @@ package struct History: Sendable {
         }
         return (
             versions, count == 0 ? found.reply.total : versions.count,
-            next?.token(of: request, in: db), found.reply.hasWithheld
+            next, found.reply.hasWithheld
         )
     }
 
@@ -138,14 +140,14 @@ package struct History: Sendable {
         var examined: Int { steps + view.work }
 
         if let type, let id {
-            if view.isConfined(type) { _ = try view.newestVersion(KeptResource.key(type, id)) }
-            if view.screen != nil, let newest = try view.lastVersion(of: KeptResource.key(type, id))
-            {
+            let key: Bytes = KeptResource.key(type, id)
+            if view.isConfined(type) { _ = try view.newestVersion(key) }
+            if view.screen != nil, let newest = try view.lastVersion(of: key) {
                 _ = try db.disclosed(newest, in: view)
             }
             var below = before?.revision
             while let version = try reader.history(
-                of: KeptResource.key(type, id), limit: 1, before: below
+                of: key, limit: 1, before: below
             ).first {
                 below = version.modRevision
                 steps += SearchLimits.resourceWork
