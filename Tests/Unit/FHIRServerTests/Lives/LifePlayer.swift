@@ -15,8 +15,10 @@ final class LifePlayer {
     private(set) var history: [String] = []
     private(set) var lastReply: LifeObserver.Reply?
     /// While a Patient is deleted, and between a restore and its replay, records may be missing or held, but nothing more
-    /// may be shown or allowed.
+    /// may be shown or allowed. A list of allergies must then be whole, refused, or have a warning.
     var mayLackRecords = false
+    /// The record whose copy with an id of its own is deleted.
+    var deletedCopy: Int?
     /// The values that an event or a response has set.
     var variables: [String: String] = [:]
     private var exports:
@@ -152,7 +154,12 @@ final class LifePlayer {
         _ caller: LifeCaller, _ record: Int
     ) throws -> String? {
         var response: String { "\(reply.status) \(reply.text.prefix(500))" }
-        if mayLackRecords, [.ok, .overrides, .whole].contains(row.check) { return nil }
+        if mayLackRecords, [.ok, .overrides, .whole].contains(row.check),
+            row.argument != "allergies" || !reply.isSuccess
+                || strstr(reply.text, "OperationOutcome") != nil
+        {
+            return nil
+        }
         if observer.isOutage(reply) { return nil }
         switch row.check {
         case .any, .blind, .exports: return nil
@@ -185,9 +192,14 @@ final class LifePlayer {
             {
                 return "has the \(alien.kind) of record \(alien.record), who is another person"
             }
-            let lacking = try markers(row, record).filter {
+            var lacking = try markers(row, record).filter {
                 !reply.markers.contains($0) && !model.hides($0, from: caller, on: channel)
             }
+            let count = lacking.count
+            lacking.removeAll {
+                $0.record == deletedCopy && [.versioned, .absolute].contains($0.kind)
+            }
+            observer.lostWithCopies += count - lacking.count
             let names = lacking.map { "the \($0.kind) of record \($0.record)" }
             return names.isEmpty ? nil : "lacks \(names.joined(separator: ", ")): \(response)"
         }

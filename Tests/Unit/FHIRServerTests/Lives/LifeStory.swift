@@ -170,10 +170,11 @@ final class LifeStory {
         try await player.play("deleted", about: index)
         try await player.play("whole record", about: index)
         if hasCopy(index) { try await player.play("copy deleted", about: index) }
-        player.mayLackRecords = true
+        let hasOwnID: Bool = hasCopy(index) && model.copyID(index) != model.records[index].number
+        (player.mayLackRecords, player.deletedCopy) = (true, hasOwnID ? index : nil)
         try await probeReads(about: index)
         try await player.observer.deliverNotifications()
-        player.mayLackRecords = false
+        (player.mayLackRecords, player.deletedCopy) = (false, nil)
         if hasCopy(index) { try await player.play("copy", about: index) }
     }
 
@@ -223,11 +224,11 @@ final class LifeStory {
         if pick([true, false]) { try await dealings.apply(.dispense, to: prescription) }
         // The test's revert leaves the directory alone.
         try await deal(except: restoring ? [] : [.close, .reopen])
-        for event in [Event.move, .seal, .restrict, .optOut, .merge]
+        for event in [Event.move, .seal, .restrict, .optOut, .merge, .delete]
         where pick([true, true, false]) && allows(event, index) {
             try await apply(event, to: index)
         }
-        try await point.undo(restoring: restoring)
+        try await point.undo(restoring: restoring, marking: true)
 
         player.mayLackRecords = true
         try await dealings.play("held", prescription)
