@@ -292,6 +292,8 @@ def test_a_binary_keeps_the_label_of_its_context(base):
         assert base.call("PUT", name, b"second", text).status in (200, 201)
         assert base.call("GET", name, scope="user/*.rs").status == 403
     assert base.call("PATCH", name, [{"op": "remove", "path": "/securityContext"}], {"Content-Type": "application/json-patch+json"}).status == 200
+    assert base.call("GET", name, scope="user/*.rs").status == 403
+    assert eventually("the migration", lambda: (status := base.call("POST", f"{name}/$unprotect").status) != 503 and status) == 200
     assert base.call("GET", name, scope="user/*.rs").status == 200
 
 

@@ -1,8 +1,10 @@
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import HTTPTypes
 import JSON
 import RecordModel
+import RecordStore
 import Synchronization
 import Testing
 
@@ -118,7 +120,10 @@ import Testing
                 ),
                 (admin, "200 POST / \(bundleText("transaction", "DELETE DocumentReference/f"))"),
                 (admin, "200 POST / \(bundleText("batch", "DELETE DocumentReference/g"))"),
-                (admin.with("spine/expunge"), "200 POST DocumentReference/h/$expunge"),
+                (
+                    admin.with("spine/expunge", actor: "eraser"),
+                    "200 POST DocumentReference/h/$expunge"
+                ),
             ]
             for (id, (writer, line)) in zip(ids, writes) {
                 let before: String? = try await admin.get("Binary/\(id)").etag
@@ -269,6 +274,36 @@ import Testing
         }
     }
 
+    @Test(arguments: [nil, 4]) func aReadIsAuditedUnderThePatientOfAFormerLink(partitions: Int?)
+        async throws
+    {
+        try await withLetters([], partitions) { admin, gatekeeper in
+            try await admin.store(
+                "Binary/x\nDocumentReference/l \(Self.content("Binary/x#page=2"))")
+            try await admin.expect("204 DELETE DocumentReference/l\n200 POST Binary/x/$unprotect")
+            _ = gatekeeper.takeEvents()
+            try await admin.with("user/*.rs").expect("200 GET Binary/x")
+            #expect(gatekeeper.takeEvents() == ["read read 200 Binary/x @u"])
+        }
+    }
+
+    @Test(arguments: [nil, 4]) func erasingABinaryErasesItsPatientsAndKeepsItsLabel(
+        partitions: Int?
+    )
+        async throws
+    {
+        try await withLetters(["a"], partitions) { admin, _ in
+            try await admin.with("spine/expunge", actor: "eraser").expect(
+                "200 POST Binary/a/$expunge")
+            let values: [String] = try admin.replicas.flatMap {
+                try $0.0.reader().history(of: Array("$binary/a".utf8), limit: 9, before: nil)
+            }.compactMap(\.content).map { String(decoding: $0.value, as: UTF8.self) }
+            #expect(values == [#"{"owned":false,"label":"R"}"#])
+            try await admin.store("Binary/a \(Self.filed)")
+            try await admin.with("user/*.rs").expect("403 GET Binary/a")
+        }
+    }
+
     @Test func theHeaderCountsBesideAResource() async throws {
         try await withLetters(["a"], nil) { admin, _ in
             let header: String = "X-Security-Context:DocumentReference/a"
@@ -293,7 +328,7 @@ import Testing
                 let request = try RuleRequest(
                     [
                         "POST /record-locator/producer/FHIR/R4/DocumentReference",
-                        "$pointer{'subject/identifier/value':'9991000003','content/0/attachment/url':'\(base)/Binary/\(id)'\(more)}",
+                        "$pointer{'subject/identifier/value':'9991000003','content/0/attachment/url':'ssp://localhost/\(bases.name)/Binary/\(id)'\(more)}",
                         "X-Request-ID: \(randomResourceID())",
                         "NHSD-End-User-Organisation-ODS: Y05868",
                     ], [:])
@@ -347,18 +382,14 @@ import Testing
 }
 
 extension FHIRClient {
-    private var stores: [(TestRecordService, FHIRServerSettings)] {
-        partitions?.replicas ?? [(service, settings)]
-    }
-
     fileprivate func setLevel(_ level: ClusterLevel) {
-        for store in stores.map(\.0) + [service] { store.setClusterLevel(level) }
+        for store in replicas.map(\.0) + [service] { store.setClusterLevel(level) }
     }
 
     /// - Returns: false if there was nothing to do.
     fileprivate func migrateBinaries() async throws -> Bool {
         var hasMigrated: Bool = false
-        for (records, settings) in stores.reversed()
+        for (records, settings) in replicas.reversed()
         where try await BinaryMigration(records: records, settings: settings.database).step() {
             hasMigrated = true
         }

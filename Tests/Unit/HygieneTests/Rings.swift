@@ -27,7 +27,9 @@ enum Rings {
         "FHIRPath": ["FHIRCore", "FHIRSchema", "JSON"],
         "FHIRValidation": ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"],
         "FHIRTerminology": ["FHIRCore", "JSON"],
-        "FHIRProfiles": ["FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON"],
+        "FHIRProfiles": [
+            "FHIRCore", "FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON",
+        ],
         "FHIRSearch": [
             "FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON", "Primitives",
             "RecordModel", "RecordStore",

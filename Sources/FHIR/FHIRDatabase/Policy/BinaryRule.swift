@@ -142,6 +142,11 @@ struct BinaryRule: Sendable {
             $1
         }
         let bases: [String] = db.settings.localBases(base) + db.otherNames.urls
+        // A pointer may name this base under a proxy's scheme.
+        func isLocal(_ link: ResourceURL) -> Bool {
+            guard let rest: Substring = link.base?.drop(while: { $0 != ":" }) else { return true }
+            return bases.contains { $0.drop(while: { $0 != ":" }) == rest }
+        }
         var found: [String: BinaryProtection] = [:]
         for change in changes {
             if let binary: KeptResource = change.new, binary.type == "Binary" {
@@ -172,7 +177,7 @@ struct BinaryRule: Sendable {
                     let binary: JSONObject? = written[link.key]?.tree ?? stored
                     // Most absolute links to an unknown id lead to another server.
                     guard binary?.isCommonBinary != true,
-                        binary != nil || link.isLocal(to: bases) || given.label != .unrestricted
+                        binary != nil || isLocal(link) || given.label != .unrestricted
                     else { continue }
                     found[link.id, default: .init()].formUnion(given)
                     guard isNew, let resource: KeptResource = change.new else { continue }
@@ -180,7 +185,7 @@ struct BinaryRule: Sendable {
                         written[link.key] != nil
                             ? BinaryProtection(isOwned: true)
                             : try ownership(
-                                by: link, isLocal: link.isLocal(to: bases), in: resource,
+                                by: link, isLocal: isLocal(link), in: resource,
                                 of: stored,
                                 writes, view))
                 }
@@ -289,12 +294,18 @@ extension Database {
             throw FHIRFailure(.missing, .notFound, "Binary/\(id) is not known")
         }
         try await requireMigratedBinaries()
-        var writes = WriteSet()
-        writes.records = [BinaryProtection(isOwned: true).put(id)]
+        var (writes, open) = (WriteSet(), BinaryProtection(isOwned: true))
+        let record: Record? = try await asServer(.writeCheck).withView {
+            try $0.record(BinaryProtection.key(id))
+        }
+        // A damaged record can be replaced.
+        open.subjects = (try? BinaryProtection(record))?.subjects ?? []
+        writes.compares = Precondition(unchanged: record).compares(BinaryProtection.key(id))
+        writes.records = [open.put(id)]
         audit?.noteWritten(key, nil, RecordUse(.update))
         audit?.review?.noteWrite(
             breaking: Set(RecordPolicy.rules(access.policy.kind, .read, facts)))
-        _ = try await applyUnchecked(writes)
+        guard try await applyUnchecked(writes) else { throw .contended(attempts: 1) }
     }
 
     /// Stores the protection that the erasure of a resource would lose.
@@ -305,6 +316,21 @@ extension Database {
             writes.deletions = []
             if writes.records.isEmpty, writes.resources.isEmpty { return () }
             return try await applyUnchecked(writes) ? () : nil
+        }
+    }
+
+    /// Erases the protection of an erased Binary, which names patients. The label stays, since a letter may still link to it.
+    func erasePatients(ofBinary id: String) async throws(FHIRFailure) {
+        let key: Bytes = BinaryProtection.key(id)
+        guard let record: Record = try await asServer(.writeCheck).withView({ try $0.record(key) })
+        else { return }
+        _ = try await call(ExpungeCall(key: key), in: layout.directory(of: key).partition)
+        let kept = BinaryProtection(label: (try? BinaryProtection(record))?.label ?? .restricted)
+        try await transact { () -> Void? in
+            let writes: WriteSet = try await asServer(.writeCheck).withView {
+                try WriteSet(adding: [id: kept], in: $0)
+            }
+            return try await writes.records.isEmpty ? () : applyUnchecked(writes) ? () : nil
         }
     }
 

@@ -51,6 +51,7 @@ extension Database {
         let pending: [RecoveryHold] =
             type == "Patient" ? try await separationMarks(forErasing: id) : []
         let count = try await erase(key, marking: pending)
+        if type == "Binary" { try await erasePatients(ofBinary: id) }
         if SharedDefinitions.types.contains(type) {
             try await retireErasedDefinitions()
         }

@@ -18,6 +18,8 @@ package struct BinaryProtection: Equatable, Sendable {
     /// The Patients and NHS numbers whose restriction withholds it.
     package var patients: Set<String> = []
     package var numbers: Set<String> = []
+    /// For the audit log: the ids and NHS numbers of the patients whose resources have linked to it.
+    package var subjects: Set<String> = []
     /// The callers who linked to it before it existed. It is owned if one of them is its author.
     package var claimants: Set<String> = []
 
@@ -28,6 +30,8 @@ package struct BinaryProtection: Equatable, Sendable {
     /// The protection that a resource gives to the Binaries to which it links, apart from ownership.
     package init(from linker: Filing, services: [RecordOwner]) {
         label = linker.wholeLabel
+        subjects = linker.type == "Patient" ? [linker.id] : linker.subjects
+        if subjects.isEmpty { subjects = linker.mentions.ids.union(linker.mentions.numbers) }
         // A restriction hides a person's photo, and a service's whole record.
         if Filing.personTypes.contains(linker.type)
             || services.contains(where: {
@@ -46,9 +50,12 @@ package struct BinaryProtection: Equatable, Sendable {
             patients.formUnion(other.patients)
             numbers.formUnion(other.numbers)
         }
+        if !isWidelyShared { subjects.formUnion(other.subjects) }
         if claimants.count < Self.namesMax { claimants.formUnion(other.claimants) }
         if isOwned { claimants = [] }
     }
+
+    var isWidelyShared: Bool { subjects.count >= Self.namesMax }
 
     package static func key(_ id: String) -> Bytes { prefix + id.utf8 }
 
@@ -65,7 +72,7 @@ package struct BinaryProtection: Equatable, Sendable {
         func set(_ name: String) -> Set<String> {
             Set(json[name]?.array?.compactMap(\.string) ?? [])
         }
-        isOwned = json["owned"] == true
+        (isOwned, subjects) = (json["owned"] == true, set("subjects"))
         label = json["label"].map { $0 == "R" ? .restricted : .veryRestricted } ?? .unrestricted
         (patients, numbers, claimants) = (set("patients"), set("numbers"), set("claimants"))
     }
@@ -73,7 +80,10 @@ package struct BinaryProtection: Equatable, Sendable {
     package func put(_ id: String) -> PutRequest {
         var json = JSONObject(["owned": .bool(isOwned)])
         if label != .unrestricted { json["label"] = label == .restricted ? "R" : "V" }
-        for (name, set) in [("patients", patients), ("numbers", numbers), ("claimants", claimants)]
+        for (name, set) in [
+            ("patients", patients), ("numbers", numbers), ("subjects", subjects),
+            ("claimants", claimants),
+        ]
         where !set.isEmpty {
             json[name] = .array(set.sorted().map { .string($0) })
         }

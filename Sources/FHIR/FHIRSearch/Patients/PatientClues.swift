@@ -204,6 +204,13 @@ extension PatientRecords {
             for referrer in try shared.referrers.contents(linkingTo: key, in: self) {
                 clues.add(referrer, asOwnerOf: [key])
             }
+            // The index lacks former links, and some forms.
+            guard let name = ResourceKey(key), name.type == "Binary" else { continue }
+            let stored = try BinaryProtection(view.record(BinaryProtection.key(name.id)))
+            for subject in stored.isWidelyShared ? [] : stored.subjects {
+                clues.add(patient: subject, owning: key)
+                if NHSNumber.isValid(subject) { clues.add(nhsNumber: subject) }
+            }
         }
         var ids: Set<String> = clues.ids
         for (number, key, patient) in clues.ended where try wasHeld(number, by: patient) {
