@@ -1,4 +1,4 @@
-"""Runs the commands of docs/tutorial.md as printed, except that its two builds are replaced by the test build."""
+"""Runs the commands of docs/tutorial.md and docs/new-service.md as printed, except that their builds are replaced by the test build."""
 
 import re
 import shutil
@@ -15,7 +15,7 @@ SERVICE = ROOT / "docs/examples/allergies/Sources/allergies/Allergies.swift"
 WITHOUT_BUILDS = """
 Cluster/run() {
     if [ "$1" = prescribe ]; then "$PYTHON" "$ROOT/Cluster/prescribe.py" "${@:2}" --bin "$BIN"; return; fi
-    if [ "$1" = up ]; then set -- "$@" --bin "$BIN"; fi
+    if [ "$1" = up ]; then set -- up --bin "$BIN" "${@:2}"; fi
     "$PYTHON" "$ROOT/Cluster/up.py" "$@"
 }
 swift() {
@@ -40,4 +40,11 @@ def test_commands_run_as_printed(binaries, folder):
         pytest.skip("install the Debian package age")
     script, expectations = shell_script(PAGE.read_text(), binaries)
     assert expectations >= 20, script
+    run_script(WITHOUT_BUILDS + script, folder, BIN=str(binaries), PYTHON=sys.executable, ROOT=str(ROOT))
+
+
+def test_the_guide_builds_a_service(binaries, folder):
+    """The guide to a new service runs and prints what it says."""
+    script, expectations = shell_script((ROOT / "docs/new-service.md").read_text(), binaries)
+    assert expectations >= 12, script
     run_script(WITHOUT_BUILDS + script, folder, BIN=str(binaries), PYTHON=sys.executable, ROOT=str(ROOT))

@@ -15,7 +15,7 @@ from Harness.calls import eventually
 from Harness.checks import check
 from Harness.cluster import BASES, PARTITIONED, log
 from Keyspaces.fhir_bases_test import at, expect, search, served
-from lib import auth
+from lib import auth, fhir
 from lib.certificates import Authority
 from lib.cluster import HOST, http_get
 from NHS.clients import PDS
@@ -46,6 +46,7 @@ def site(module_clusters, module_folder):
         (module_folder / name).write_text(json.dumps({"keys": [jwk(name)]}))
     text = re.sub(r"jwks: .*", f"jwks: {module_folder / 'other'}", MANUAL)
     text = re.sub(r"\{fhir: (.*)\}", rf"{{fhir: \1, {PARTITIONED}: \1, fhir-one: \1, fhir-nrl: \1}}", text)
+    text = text.replace("cis2:\n", "cis2:\n  token-endpoint: https://cis2.example/token\n  smart-capabilities: [sso-openid-connect]\n")
     (module_folder / "issuers.yaml").write_text("\ufeff" + text.replace("\n", "\r\n"))
     made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "rsa", "--fhir-trusted-proxies", HOST,
                                           "--fhir-issuers-file", module_folder / "issuers.yaml", "--nrl-base", "fhir-nrl"])
@@ -68,6 +69,26 @@ def site(module_clusters, module_folder):
 def test_a_token_grants_what_its_issuers_settings_say(site, name, claims, statuses):
     server = at(site.nodes[0], "fhir", issued(name, **claims))
     assert (server.get("Patient").status, server.post("Patient", {"resourceType": "Patient"}).status) == statuses
+
+
+def test_a_base_advertises_an_issuer_that_serves_it(site):
+    for node in site.nodes:
+        own, other = (expect(200, served(lambda base=base, node=node: at(node, base).get(".well-known/smart-configuration")))
+                      for base in ("fhir-one", "fhir-closed"))
+        assert (own["issuer"], own["token_endpoint"]) == (ISSUERS["cis2"], "https://cis2.example/token")
+        assert own["scopes_supported"] == ["system/*.rs", "user/*.rs", "patient/*.rs"]
+        assert "cis2" not in str(other) and "issuer" not in other
+    assert ["cis2.example" in str(expect(200, at(site.nodes[0], base).get("metadata"))["rest"][0]["security"])
+            for base in (PARTITIONED, "fhir-closed")] == [True, False]
+
+
+@pytest.mark.parametrize("confirmation", [{"jkt": "thumbprint"}, {"x5t#S256": "thumbprint"}])
+def test_a_token_that_is_bound_to_a_key_is_no_bearer_token(site, confirmation):
+    node = site.nodes[0]
+    for bearer, status in ((token(), 200), (token(cnf=confirmation), 401)):
+        assert at(node, "fhir", bearer).get("Patient").status == status
+        assert fhir.Server(f"{node.client}/console/api/fhir").request("GET", "Patient", None, {"Authorization": f"Bearer {bearer}"}).status == status
+    assert "cnf" in str(expect(401, at(node, PARTITIONED, issued("cis2", cnf=confirmation)).get("Patient")))
 
 
 def test_an_issuer_has_its_own_bases_and_actors(site):
