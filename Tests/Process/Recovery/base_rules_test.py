@@ -4,7 +4,7 @@ import json
 
 import pytest
 from Harness.checks import check
-from Keyspaces.fhir_bases_test import at, expect, served
+from Keyspaces.fhir_bases_test import at, expect, served, url
 from Security.fhir_access_test import jwk, token
 
 URL = "https://example.org/StructureDefinition/authored"
@@ -46,6 +46,16 @@ def test_the_rules_hold_at_every_member_and_in_each_copy(site):
             expect(201, put(cluster.nodes[0], base, GUIDE, None, "system/*.cruds spine/override"))
             expect(201, put(cluster.nodes[1], base, NOTE, "A1"))
             assert_rules(cluster, base)
+    with check("an import meets the profile, and keeps an owner"):
+        bare, owned, bearer = site.path("bare").with_suffix(".ndjson"), site.path("owned").with_suffix(".ndjson"), site.path("token")
+        bare.write_text(json.dumps({"resourceType": "Basic", "id": "bare", "code": {"text": "Note"}}) + "\n")
+        owned.write_text(json.dumps(NOTE | {"id": "theirs", "meta": {"tag": [{"system": "urn:spine:owner", "code": "B2"}]}}) + "\n")
+        bearer.write_text(token(iss="urn:staff", aud="spine", scope="system/*.cruds spine/override"))
+        words = ["fhir", "import", "--url", url(cluster.nodes[0], "fhir-parts"), "--token-file", bearer]
+        refused = site.ctl.run(*words, bare)
+        assert refused.returncode != 0 and "Basic.created" in refused.stdout + refused.stderr, refused
+        site.ctl.ok(*words, owned)
+        assert [put(cluster.nodes[1], "fhir-parts", NOTE | {"id": "theirs"}, code).status for code in ("A1", "B2")] == [403, 200]
     cluster.ok("backup", "create", point, "--recipient", site.recipient)
     with check("a restore"):
         for base in BASES:

@@ -188,6 +188,25 @@ import Testing
         }
     }
 
+    @Test(arguments: [nil, 3]) func ofConcurrentCreatorsOneBecomesTheOwner(partitions: Int?)
+        async throws
+    {
+        try await withBase(partitions) { admin, _ in
+            try await admin.expect("201 \(guide(Self.owned))")
+            for id in (0..<10).map({ "r\($0)" }) {
+                // A migration's write has no compare of its own, so only the owner's rule orders the two.
+                let line: String = put(
+                    id, ",'meta':{'versionId':'0','extension':[{'url':'urn:spine:migration'}]}")
+                async let first = admin.with("user/*.cruds", actor: "gp@A1").run(line).status
+                async let second = admin.with("user/*.cruds", actor: "app@B2").run(line).status
+                let one: Int = try await first
+                let other: Int = try await second
+                #expect([one, other].sorted() == [201, 403])
+                #expect(try await owners(of: id, admin) == [one == 201 ? "A1" : "B2"])
+            }
+        }
+    }
+
     @Test func aTagFromBeforeTheRuleGivesNoOwnership() async throws {
         try await withBase(nil) { admin, _ in
             let other: FHIRClient = admin.with("user/*.cruds", actor: "app@B2")

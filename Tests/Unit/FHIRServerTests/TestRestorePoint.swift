@@ -53,7 +53,8 @@ struct TestRestorePoint {
                     to: index,
                     keeping: keys.filter {
                         ReplayedRecords.isDerived($0, .nhs) && !$0.starts(with: ExceptionKey.prefix)
-                            && !$0.starts(with: "$identit".utf8)
+                            && !["$identit", "$unique", "$fence/unique"].map(\.utf8).contains(
+                                where: $0.starts(with:))
                     }.compactMap { try reader.record($0) })
             }
             let holds = transactions.values.flatMap {
