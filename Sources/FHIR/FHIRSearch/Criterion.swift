@@ -151,6 +151,10 @@ extension SearchView {
         if let parameter, !allowsUnindexed || depth > 0 || head.count < name.count {
             try requireIndex(of: parameter)
         }
+        if let parameter, registry != nil, let screen {
+            try patientRecords.requireRegistry(
+                for: parameter, under: screen, rest: name.dropFirst(head.count))
+        }
         if head.count < name.count {
             guard let parameter, parameter.kind == .reference else {
                 throw SearchError.invalid(name, "only a reference parameter can be chained")

@@ -60,6 +60,14 @@ package final class Screen {
                     && !Self.openParameters.contains(parameter.id))
     }
 
+    /// Whether some restriction hides the elements that a parameter selects.
+    func mayHide(_ parameter: Parameter) -> Bool {
+        redacts
+            && (parameter.isCustom
+                || Filing.personTypes.contains(parameter.type)
+                    && !Self.namingParameters.contains(parameter.id))
+    }
+
     /// Whether an index entry that meets the criteria leaves it open that the resource is a match.
     func mustJudge(
         _ entry: DerivedEntry, _ criteria: [Criterion], isCounting: Bool, in view: SearchView

@@ -87,6 +87,46 @@ extension PatientRecords {
         return tests.flatMap { $0.inexact.filters ?? [] }
     }
 
+    /// Makes a search by an element that may be hidden ask the registry, whatever it matches. Otherwise only a right guess of
+    /// a restricted person's address would fail while the registry is unavailable.
+    ///
+    /// - Parameter rest: of a chain, which may lead to a contained person.
+    func requireRegistry(for parameter: Parameter, under screen: Screen, rest: Substring) throws {
+        guard screen.redacts else { return }
+        let isChain: Bool = !rest.isEmpty && rest != ".identifier"
+        guard
+            try screen.mayHide(parameter) && mayHaveNumbered(parameter.type)
+                || isChain
+                    && view.ownReader?.postings(in: .exact(Term.make(parameter.id, .embedded)))
+                        .next() != nil
+        else { return }
+        _ = try identity(ofNumber: Self.probedNumber)
+    }
+
+    /// Any valid number serves.
+    private static let probedNumber: String = "9999999999"
+    /// Of the Patients whose ids start with a digit.
+    private static let sampledIDsMax: Int = 64
+
+    /// Whether the view's own partition may have a person of the type who is, or is related to, a registered patient.
+    private func mayHaveNumbered(_ type: String) throws -> Bool {
+        guard let reader = view.presentReader?.latest else { return true }
+        if type != "Patient", Filing.personTypes.contains(type) {
+            return try !reader.keys(in: .prefix(Bytes("\(type)/".utf8)), limit: 1).isEmpty
+        }
+        let any: IndexTerm = RecordTerms.nhsNumber("")
+        let clause = RecordQuery.Clause(anyOf: [
+            TermMatch(name: any.name, values: .prefix(any.value))
+        ])
+        guard try reader.query(RecordQuery(clauses: [clause], limit: 1)).records.isEmpty else {
+            return true
+        }
+        let digits = KeyRange(key: SearchView.patientKey("0"), rangeEnd: SearchView.patientKey(":"))
+        return try reader.keys(in: digits, limit: Self.sampledIDsMax).contains {
+            NHSNumber.isValid(ResourceKey($0)?.id ?? "")
+        }
+    }
+
     /// Most parameters have no absolute reference, and one seek then saves several for each patient.
     private func hasURLs(_ parser: ValueParser) throws -> Bool {
         if let known = hasURLsByParameter[parser.id] { return known }

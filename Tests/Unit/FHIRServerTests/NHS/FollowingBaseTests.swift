@@ -317,7 +317,6 @@ private func searches(for number: String) -> [String] {
 
     @Test(arguments: layouts) func onlyAnNHSNumberNeedsPDS(layout: ServiceLayout) async throws {
         try await Site.run(layout) { site in
-            try await site.copy("ada", of: current)
             site.bases.isPDSLost.withLock { $0 = true }
             try await site.store("Patient/rex", "'name':[{'family':'Rex'}]")
             try await site.store("AllergyIntolerance/a", "'patient':{'reference':'Patient/rex'}")
@@ -328,8 +327,14 @@ private func searches(for number: String) -> [String] {
                 #expect(try await site.ids(query) == ["a"], "\(query)")
             }
             #expect(try await site.nurse.get(site.url + "AllergyIntolerance/a").body.marks == [])
+            try await site.copy("ada", of: current)
+            // A right guess of her address must not differ from a wrong one.
             try await site.nurse.expect(
                 """
+                503 GET \(site.url)Patient?identifier=\(current)&address-city=Leeds
+                503 GET \(site.url)Patient?identifier=\(current)&address-city=York
+                503 GET \(site.url)Patient?_id=ada&family=Wrong&_summary=count
+                200 GET \(site.url)AllergyIntolerance?patient=rex
                 200 GET \(site.url)Patient/rex
                 503 GET \(site.url)Patient/ada
                 503 GET \(site.url)AllergyIntolerance?patient=\(current)
