@@ -101,8 +101,7 @@ package final class Screen {
             in: .prefix(Term.make(security.id, .token, "V".utf8, "")), descending: false)
         let found =
             try labelled.next() != nil || !view.unindexed(prefix: Bytes("Patient/".utf8)).isEmpty
-            || !view.reader.query(PatientRecords.query(for: [IdentityRecord.hiddenTerm], limit: 1))
-                .records.isEmpty
+            || IdentityRecord.Kind.veryRestricted.exists(in: view.reader)
         hidesNames = found
         return found
     }

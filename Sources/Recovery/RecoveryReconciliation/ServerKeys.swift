@@ -59,6 +59,10 @@ package enum ServerKeys {
                 "opened Binaries in \(base); look for $unprotect in the audit log, and store their letters again"
         }
         guard version.content == nil, !version.isByRetention else { return nil }
+        if version.key.starts(with: "$identity/".utf8) {
+            return
+                "deleted identity records in \(base); delete the key $identities there, so that the leader writes them again"
+        }
         // The server deletes the mark of a separation once it has listed the records.
         if version.key.starts(with: holdPrefix),
             !version.key.starts(with: "$hold/$merge-pending/".utf8)

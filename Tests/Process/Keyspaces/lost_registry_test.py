@@ -7,22 +7,22 @@ from Keyspaces.fhir_bases_test import at, expect, search, served
 from Keyspaces.support import placements, wait_placed
 from NHS import people
 
-PDS, ALLERGIES = "fhir-pds", "fhir-allergy"
+PDS, ALLERGIES = "fhir-pds", "fhir"
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("partitions", [[], ["--partitions", 2]], ids=["plain", "partitioned"])
 def test_a_merge_is_followed_without_a_majority(sites, partitions):
     site = sites(["--pds-base", PDS])
+    # The storage member then has the fewest replicas, and gets the next one.
+    site.ok("keyspace", "create", "notes")
     storage = site.add_storage("z1")
     site.wait_serving([storage])
     site.ok("keyspace", "create", PDS, *partitions)
-    site.ok("keyspace", "create", ALLERGIES, "--replicas", 1)
     placed = wait_placed(site, "the replicas")
     assert any(storage.name in members for name, members in placed.items() if name.startswith(PDS)), placed
     # The voters keep their majority, and so does the other base.
-    lost = next(node for node in site.founders if node.zone != "z1" and node.name not in placed[ALLERGIES])
-    assert storage.name not in placed[ALLERGIES], placed
+    lost = next(node for node in site.founders if node.zone != "z1")
     pds, allergies = at(storage, PDS), at(storage, ALLERGIES)
     pairs = [(people.number(), people.number()) for _ in range(4)]
     for former, current in pairs:

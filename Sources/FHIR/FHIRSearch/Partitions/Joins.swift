@@ -182,7 +182,8 @@ extension SearchView {
     }
 
     private func mayHaveNumberedMerge() throws -> Bool {
-        try mayHave("Patient", .prefix(PatientRecords.link.id, isExact: false)) { subject in
+        if try IdentityRecord.Kind.mergedByNumber.exists(in: reader.latest) { return true }
+        return try mayHave("Patient", .prefix(PatientRecords.link.id, isExact: false)) { subject in
             guard let successor = subject.node.json.object.flatMap(PatientIdentity.successor) else {
                 return false
             }

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -12,8 +13,20 @@ package struct IdentityRecord: Equatable, Sendable {
     package static let markerKey = Bytes("$identities".utf8)
     /// Lists the Patients that have had a `replaced-by` link.
     static let mergedPrefix = Bytes("$merged/".utf8)
-    /// The record term of a very restricted person.
-    static let hiddenTerm = IndexTerm(name: Bytes("_label".utf8), value: Bytes("V".utf8))
+    /// Record terms, by which a search can rule out such a person although the Patient is deleted.
+    enum Kind: String {
+        case veryRestricted = "V"
+        /// The id or the successor is an NHS number.
+        case mergedByNumber = "link"
+
+        var term: IndexTerm {
+            IndexTerm(name: Bytes("_identity".utf8), value: Bytes(rawValue.utf8))
+        }
+
+        func exists(in reader: RecordReader) throws -> Bool {
+            try !reader.query(PatientRecords.query(for: [term], limit: 1)).records.isEmpty
+        }
+    }
 
     /// `facts(of:)` the Patient's last content. nil if no such Patient is known, as for the target of a broken link.
     package var facts: JSONObject?
@@ -78,11 +91,16 @@ package struct IdentityRecord: Equatable, Sendable {
         where !names.isEmpty {
             tree[member] = .array(names.sorted().map(JSONValue.string))
         }
-        let isHidden: Bool =
-            facts.map(Demographics.Confidentiality.init(restrictionOf:)) == .veryRestricted
+        var kinds: [Kind] = []
+        if facts.map(Demographics.Confidentiality.init(restrictionOf:)) == .veryRestricted {
+            kinds.append(.veryRestricted)
+        }
+        if let successor, NHSNumber.isValid(name) || NHSNumber.isValid(successor) {
+            kinds.append(.mergedByNumber)
+        }
         return PutRequest(
             key: Self.key(name), value: JSONValue.object(tree).serialized(),
-            terms: isHidden ? [Self.hiddenTerm] : [])
+            terms: kinds.map(\.term))
     }
 }
 

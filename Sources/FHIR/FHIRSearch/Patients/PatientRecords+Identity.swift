@@ -158,11 +158,14 @@ extension PatientRecords {
     package func mergeWarning(for ids: Set<String>, since: Int64) throws -> String? {
         for id in try linked(to: ids).subtracting(ids) {
             // The time of a merge in another base is not known.
-            let records = try (identity(ofPatient: id)?.ids ?? []).dropFirst().compactMap(patient)
+            let records: [Record] = try (identity(ofPatient: id)?.ids ?? []).dropFirst().compactMap
+            { id in
+                try patient(id)?.record ?? newest { try $0.record(IdentityRecord.key(id)) }
+            }
             let people: [PatientIdentity] = try claimedNumbers(of: id).compactMap(
                 identity(ofNumber:))
             if records.isEmpty && people.contains(where: { $0.ids.count > 1 })
-                || records.contains(where: { $0.record.timestamp.microseconds >= since })
+                || records.contains(where: { $0.timestamp.microseconds >= since })
             {
                 return
                     "A merge may have added older records to a patient since that time. Repeat the request without _since"

@@ -184,6 +184,13 @@ final class RevertScan {
         history.isInRun = isSelected || endsLease
         guard history.isInRun else { return }
         history.last = row
+        // The revert leaves this key absent, and knows only the facts from before its last creation.
+        if row.isDeletion, history.before?.isDeletion == true, has("Patient/", row) {
+            harms.insert(
+                "an excluded write has stored a deleted Patient in \(keyspace.whole) again, and another has deleted it; a revert does not "
+                    + "undo what they did to its labels, merge or death. Find it with `spinectl backup impact`, and store them again"
+            )
+        }
         if history.values.count < Self.runValuesMax {
             let value: Bytes? = try row.record()?.value
             history.values.insert(value.hashValue)

@@ -199,16 +199,42 @@ private struct Site {
     @Test(arguments: counts)
     func aDeletedPatientsNumberStillLeadsToTheSurvivor(partitions: Int?) async throws {
         try await Site.run(partitions) { site in
-            let many: [String] = (0..<101).map { "Patient/p\($0) 'gender':'other'" }
+            // With so many patients, a search lists the merges instead of looking up each patient's.
+            let many: [String] = (0..<101).map {
+                "Flag/f\($0) 'subject':{'reference':'Patient/p\($0)'}"
+            }
             try await site.admin.store(
                 """
                 \(many.joined(separator: "\n"))
-                Patient/old \(identifier(other)),'link':[{'type':'replaced-by','other':{'reference':'Patient/p0'}}]
+                Patient/new
+                Patient/p0 \(identifier(other)),'link':[{'type':'replaced-by','other':{'reference':'Patient/new'}}]
                 AllergyIntolerance/a 'patient':{'identifier':{'system':'\(system)','value':'\(other)'}}
                 """)
-            try await site.remove("old", by: .delete)
-            #expect(try await site.allergies(of: "p0") == 1)
-            #expect(try await site.admin.ids("AllergyIntolerance?patient.gender=other") == "a")
+            try await site.remove("p0", by: .delete)
+            #expect(try await site.allergies(of: "new") == 1)
+            #expect(
+                try await site.admin.ids("Patient?_has:Flag:subject:_lastUpdated=gt2000") == "new")
+            let changes = try await site.admin.get(
+                "Patient/new/$everything?_since=2000-01-01T00:00:00Z")
+            #expect(changes.says("A merge may have added"))
+        }
+    }
+
+    @Test(arguments: counts)
+    func aReverseChainFollowsADeletedPatientsNumberToACopy(partitions: Int?) async throws {
+        try await Site.run(partitions) { site in
+            let details = "'name':[{'family':'Ash'}],'birthDate':'1970-01-01'"
+            try await site.admin.store(
+                """
+                Patient/\(former) \(identifier(former)),\(details)
+                Patient/copy \(identifier(former)),\(details)
+                Flag/f 'subject':{'reference':'Patient/\(current)'}
+                """)
+            try await site.admin.expect("200 POST Patient/$merge?\(pair)")
+            let query = "Patient?_id=copy&_has:Flag:subject:_id=f"
+            let before: String = try await site.admin.ids(query)
+            try await site.remove(former, by: .delete)
+            #expect(try await [before, site.admin.ids(query)] == ["copy", "copy"])
         }
     }
 
