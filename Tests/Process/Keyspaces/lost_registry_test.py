@@ -35,9 +35,9 @@ def test_a_merge_is_followed_without_a_majority(sites, partitions):
     site.kill([storage, lost])
     eventually("the loss", lambda: not any(members.get(node.name, {}).get("reachable")
                                            for members in placements(site).values() for node in (storage, lost)))
+    assert at(site.founders[0], PDS).get("Patient").status == 503
     for node in (node for node in site.founders if node is not lost):
         with check("each remaining member finds the whole record"):
-            assert 503 in {at(node, PDS).get(f"Patient/{number}").status for pair in pairs for number in pair}
             for former, current in pairs:
                 assert search(at(node, ALLERGIES), f"AllergyIntolerance?patient={current}") == [former]
     site.start([storage, lost])

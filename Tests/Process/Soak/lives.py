@@ -57,7 +57,7 @@ class Life:
         both = (self.source, self.target)
         middle: list[Callable[[], None]] = [
             self.merge, self.dispense, partial(self.restrict, chance.choice(both)), partial(self.opt_out, chance.choice(both))]
-        return [self.merge, self.unmerge, *chance.sample(middle, len(middle)), self.unmerge, self.die]
+        return [self.merge, self.unmerge, *chance.sample(middle, len(middle)), self.delete, self.unmerge, self.die]
 
     def register(self) -> Record:
         home = f"home{len(self.numbers):06}"
@@ -126,6 +126,14 @@ class Life:
         self.service.request("POST", rx.DISPENSE, body=prescription.dispense(first))
         self.service.request("PUT", url, (403,), unreleased)
         self.service.request("POST", rx.RELEASE, (400,), prescription.release(second))
+
+    def delete(self) -> None:
+        """The merge and the restriction hold while the source is deleted. It is then stored again."""
+        url = f"/{self.pds_base}/Patient/{self.source.number}"
+        stored = self.service.request("GET", url)
+        self.service.request("DELETE", url, (204,))
+        self.check(self.target)
+        self.service.request("PUT", url, (200, 201), stored)
 
     def die(self) -> None:
         self.service.request("PATCH", f"/{self.pds_base}/Patient/{self.target.number}", (200,), [people.add("/deceasedBoolean", True)], JSON_PATCH)
