@@ -222,8 +222,11 @@ extension SearchView {
         var keys: Set<Bytes> = []
         for hit in hits {
             for value in link.values(in: try hit.resource(in: self).node) {
-                keys.formUnion(
-                    try resolve(value, among: [type], versioned: false).map(\.record.key))
+                let found: [Resource] = try resolve(value, among: [type], versioned: false)
+                keys.formUnion(found.map(\.record.key))
+                if found.isEmpty, type == "Patient", link.followsMerges {
+                    keys.formUnion(try patientRecords.deletedAndMerged(value).map(Self.patientKey))
+                }
             }
         }
         return keys

@@ -166,6 +166,15 @@ extension PatientRecords {
         }.sorted()
     }
 
+    /// The ids that a reference names, whose Patients are deleted but still lead to others.
+    func deletedAndMerged(_ reference: ElementValue) throws -> [String] {
+        let ids: Set<String>? =
+            try localPatient(reference).map { [$0] } ?? logicalNumber(reference).map(holders(of:))
+        return try (ids ?? []).filter {
+            try patient($0) == nil && identityRecord($0).record.isMerged
+        }
+    }
+
     /// The NHS numbers of a deleted Patient, if it is merged. The records that are filed by them stay the person's.
     func numbers(ofDeleted id: String) throws -> Set<String> {
         let record: IdentityRecord = try identityRecord(id).record

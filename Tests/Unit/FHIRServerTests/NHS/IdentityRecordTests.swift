@@ -134,6 +134,10 @@ private struct Site {
                         try await [site.allergies(of: current), site.allergies(of: former)] == [
                             2, 2,
                         ])
+                    let left: [String] = id == order[0] ? [order[1]] : []
+                    #expect(
+                        try await site.admin.ids(
+                            "Patient?_has:AllergyIntolerance:patient:_id=a\(id)") == left.joined())
                     let person = try await site.db.identity(of: former)
                     #expect(person?.ids == [current, former] && person?.isInvalidated == false)
                 }
