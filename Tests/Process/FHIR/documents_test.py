@@ -391,6 +391,7 @@ def test_a_binary_keeps_the_label_of_its_letter(clusters, spinectl, folder):
     system, user = caller("system/*.cruds"), caller("user/*.rs")
     served(lambda: upload(system, "scan", b"scan"))
     assert download(user, "scan").status == 403
+    assert views.ids(views.run(user, views.view("Binary"))) == []
     expect(201, system.put("DocumentReference/open", linking("open")))
     assert download(user, "scan").body == b"scan"
     label = {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}

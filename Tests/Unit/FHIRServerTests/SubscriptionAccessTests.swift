@@ -52,6 +52,21 @@ import Testing
         Observation/z 'subject':{'reference':'Patient/ada'},'hasMember':[{'reference':'Observation/b1'}]
         """
 
+    @Test func anUnownedBinaryIsNotNotifiedOrExportedToOthers() async throws {
+        let hosts: [EndpointHost] = EndpointHost("hooks.example").map { [$0] } ?? []
+        try await withAccess(storing: [], { $0.subscriptions.hosts = hosts }) { admin, gatekeeper in
+            gatekeeper.state.withLock { $0.policy = .enforced }
+            let reader: FHIRClient = admin.with("system/Binary.cruds system/Subscription.cruds")
+            try await reader.expect("201 " + Self.post("Binary"))
+            try await admin.store(
+                "Binary/other\nBinary/owned 'securityContext':{'reference':'Patient/a'}")
+            try await reader.store("Binary/own")
+            #expect(try await Self.notified(admin) == ["owned", "own"])
+            let lines: [JSONValue] = try await reader.lines(reader.kickOff("$export?_type=Binary"))
+            #expect(Set(lines.map { $0["id"]?.string }) == ["owned", "own"])
+        }
+    }
+
     @Test func notificationsStayWithinTheCreatorsGrant() async throws {
         try await withHooks { admin in
             try await admin.ada.expect("201 " + Self.post("Observation"))
