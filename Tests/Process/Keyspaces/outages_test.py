@@ -15,10 +15,12 @@ from Harness.calls import eventually, failure
 from Harness.checks import check
 from Harness.cluster import log
 from Keyspaces.bank import Bank, account
+from Keyspaces.fhir_bases_test import at, expect, search, served
 from Keyspaces.support import DOCTOR_SKIPS, SERVING, Watch, placements, split, wait_placed
 from lib import auth, fhir, processes, records
+from NHS import people
 
-PLAIN, WIDE, BASE, PEOPLE = "rx", "wide", "fhir-eps", "people"
+PLAIN, WIDE, BASE, PEOPLE, PDS = "rx", "wide", "fhir-eps", "people", "fhir-pds"
 FIRST, HEALTHY = b"a/1", b"x/1"
 # A forwarding connection that has been idle for longer is checked before a call is sent on it.
 IDLE_SECONDS = 1
@@ -322,3 +324,36 @@ def test_a_lost_deciding_shard_blocks_only_its_records(sites):
         site.start([decider])
         eventually("the settlement", lambda: bank.metric(participant, "spine_transactions_prepared") == 0)
         assert sum(int(bank.client(participant).record(key, 30)["value"]) for key in (b"a", b"h")) == 200
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("partitions", [[], ["--partitions", 2]], ids=["plain", "partitioned"])
+def test_a_merge_is_followed_while_pds_has_no_majority(sites, partitions):
+    site = sites(["--pds-base", PDS])
+    # The storage member then has the fewest replicas, and gets the next one.
+    site.ok("keyspace", "create", "notes")
+    storage = site.add_storage("z1")
+    site.wait_serving([storage])
+    site.ok("keyspace", "create", PDS, *partitions)
+    placed = wait_placed(site, "the replicas")
+    assert any(storage.name in members for name, members in placed.items() if name.startswith(PDS)), placed
+    # The voters keep their majority, and so does the other base.
+    lost = next(node for node in site.founders if node.zone != "z1")
+    pds, allergies = at(storage, PDS), at(storage, "fhir")
+    pairs = [(people.number(), people.number()) for _ in range(4)]
+    for former, current in pairs:
+        link = [{"type": "replaced-by", "other": {"reference": f"Patient/{current}"}}]
+        allergy = {"resourceType": "AllergyIntolerance", "id": former, "patient": {"reference": f"Patient/{former}"},
+                   "clinicalStatus": {"coding": [{"system": "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical", "code": "active"}]}}
+        for server, resource in ((pds, {"resourceType": "Patient", "id": current}), (allergies, allergy),
+                                 (pds, {"resourceType": "Patient", "id": former, "link": link})):
+            expect(201, served(lambda server=server, resource=resource: server.put(f"{resource['resourceType']}/{resource['id']}", resource)))
+    site.kill([storage, lost])
+    eventually("the loss", lambda: not any(members.get(node.name, {}).get("reachable")
+                                           for members in placements(site).values() for node in (storage, lost)))
+    assert at(site.founders[0], PDS).get("Patient").status == 503
+    for node in (node for node in site.founders if node is not lost):
+        with check("each remaining member finds the whole record"):
+            for former, current in pairs:
+                assert search(at(node, "fhir"), f"AllergyIntolerance?patient={current}") == [former]
+    site.start([storage, lost])

@@ -160,6 +160,19 @@ def test_a_kept_record_gets_its_restriction_back(site):
     assert {each["gender"] for each in found} == {"other"}
 
 
+def test_a_revert_warns_if_a_deleted_patient_came_and_went(site):
+    def store_and_delete():
+        site.put({"resourceType": "Patient", "id": "gone"})
+        expect(204, site.server.request("DELETE", "Patient/gone"))
+
+    starts = []
+    for _ in range(2):
+        starts.append(backups.now())
+        store_and_delete()
+    warnings = [site.cluster.run(*site.reverting(start), "--dry-run", code=0).stderr for start in starts]
+    assert ["stored a deleted Patient" in text for text in warnings] == [False, True]
+
+
 def test_a_forged_cancellation_goes_and_later_steps_stay(site):
     eps, pharmacy = eps_client.EPS(site.node), eps_client.pharmacy()
     held, both, finished = (eps_client.new(items=2) for _ in range(3))

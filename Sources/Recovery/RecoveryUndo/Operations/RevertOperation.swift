@@ -160,8 +160,11 @@ package struct RevertOperation {
         }
         // The dry run after a revert would announce the kept records as changes that it undoes.
         if mergedList == nil { try await plan.announce() }
-        // A recovery's reconciliation has these warnings itself.
-        if resolvesExclusions { for harm in plan.harms.sorted() { workspace.warn(harm) } }
+        // A recovery's reconciliation has the warnings about the server's keys itself.
+        for harm in plan.harms.sorted()
+        where resolvesExclusions || !harm.hasPrefix(ServerKeys.warningStart) {
+            workspace.warn(harm)
+        }
         let partial = try plan.partialTransactions()
         if partial > 0 {
             workspace.warn(
