@@ -72,7 +72,7 @@ extension SearchView {
     /// Whether a patient whom it has looked up may have marks.
     package var hasMetMarks: Bool { holdReads != nil || registry?.hasMarks == true }
 
-    /// The reasons of the patients' marks in this base, and of their reviews in the registry's.
+    /// The reasons of the patients' marks in this base, and of their reviews and undone links in the registry's.
     ///
     /// - Parameter names: ids or NHS numbers.
     package func marks(onAny names: some Sequence<String>) throws -> [RecoveryHold.Reason] {
@@ -83,8 +83,10 @@ extension SearchView {
             found.formUnion(try patientRecords.marks(on: name))
             guard let registry else { continue }
             for number in try patientRecords.claimedNumbers(of: name) {
-                _ = try patientRecords.identity(ofNumber: number)
-                found.formUnion(registry.marks(on: number).filter(\.isOfReview))
+                // An undone merge or unmerge changes which records of this base are the patient's.
+                let links: [String] = try patientRecords.identity(ofNumber: number)?.heldLinks ?? []
+                found.formUnion(
+                    registry.marks(on: number).filter { $0.isOfReview || !links.isEmpty })
             }
         }
         return RecoveryHold.Reason.marks.filter(found.contains)

@@ -48,7 +48,8 @@ final class LifePlayer {
             ?? record
         if kind == .patient || kind == .stranger {
             caller.patient = model.records[model.survivor(kind == .patient ? record : other)].number
-            caller.signsInByNumber = pick([true, false])
+            // Such a token cannot use Subscriptions.
+            caller.signsInByNumber = pick([true, false]) && rows[0].check != .subscribes
         }
         for row in rows {
             observer.place = "step \(step), \(row.place)"
