@@ -154,7 +154,7 @@ extension SearchView {
             let parts: [String] = parser.parts(token)
             guard let number = parts.last,
                 parts == [number] || parts == [NHSNumber.system, number],
-                try patientRecords.lacksCopy(ofNumber: number)
+                try patientRecords.standsAlone(number)
             else { return [] }
             return try [parser.local(LocalReference(type: "Patient", id: number))]
                 + otherForms(of: number, parser, of: parameter)

@@ -221,7 +221,7 @@ extension PatientRecords {
         }
         // The base needs no Patient, since its records can name the number.
         if found.count != 1, let person = try identity(ofNumber: number),
-            try lacksCopy(ofNumber: person.current)
+            try standsAlone(person.current)
         {
             found = [person.current]
         }

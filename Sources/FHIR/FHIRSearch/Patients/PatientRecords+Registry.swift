@@ -37,6 +37,15 @@ extension PatientRecords {
         try isBareNumber(number) && holders(of: number).contains(number)
     }
 
+    /// Whether the number alone names the patient: the base has no copy, or is the registry's and has only the identity
+    /// record of a deleted Patient.
+    func standsAlone(_ number: String) throws -> Bool {
+        guard view.registry == nil else { return try lacksCopy(ofNumber: number) }
+        return try NHSNumber.isValid(number) && patient(number) == nil
+            && identity(ofPatient: number)?.isInvalidated == false
+            && holders(of: number).contains(number)
+    }
+
     /// The NHS number in a URL of the registry's Patient.
     func number(inURL url: String) -> String? {
         registryURLs.path(of: url).flatMap { NHSNumber.isValid($0) ? $0 : nil }
