@@ -68,6 +68,14 @@ package final class Screen {
                     && !Self.namingParameters.contains(parameter.id))
     }
 
+    /// Whether a restriction withholds a service's records of the type. A Bundle or Binary is also guarded for its label.
+    func withholdsRecords(of type: String) -> Bool {
+        redacts && type != "Binary"
+            && guarded.contains {
+                $0.starts(with: "\(type)/".utf8) && !$0.elementsEqual("Bundle/".utf8)
+            }
+    }
+
     /// Whether an index entry that meets the criteria leaves it open that the resource is a match.
     func mustJudge(
         _ entry: DerivedEntry, _ criteria: [Criterion], isCounting: Bool, in view: SearchView

@@ -105,6 +105,7 @@ extension PatientRecords {
         let isChain: Bool = !rest.isEmpty && rest != ".identifier"
         guard
             try screen.mayHide(parameter) && mayHaveNumbered(parameter.type)
+                || screen.withholdsRecords(of: parameter.type)
                 || isChain
                     && view.ownReader?.postings(in: .exact(Term.make(parameter.id, .embedded)))
                         .next() != nil
