@@ -7,6 +7,8 @@ from Harness.checks import check
 from Keyspaces.fhir_bases_test import at, expect, served, url
 from Security.fhir_access_test import jwk, token
 
+pytestmark = pytest.mark.full
+
 URL = "https://example.org/StructureDefinition/authored"
 PROFILE = {"resourceType": "StructureDefinition", "id": "authored", "url": URL, "name": "Authored", "status": "active", "kind": "resource",
            "abstract": False, "type": "Basic", "derivation": "constraint", "baseDefinition": "http://hl7.org/fhir/StructureDefinition/Basic",
@@ -30,7 +32,6 @@ def assert_rules(cluster, base):
         expect(200, put(node, base, NOTE, "A1"))
 
 
-@pytest.mark.full
 def test_the_rules_hold_at_every_member_and_in_each_copy(site):
     keys, issuers, point = site.path("keys"), site.path("issuers"), site.path("point")
     keys.write_text(json.dumps({"keys": [jwk("rsa")]}))
