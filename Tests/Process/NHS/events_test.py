@@ -331,11 +331,18 @@ def test_events_survive_killed_leaders_in_another_base(clusters, receiver):
     processes.wait_until("the base", lambda: fhir.request("GET", "Patient?family=x").status == 200, SECONDS)
     name, patients = subscriber.subscribe(receiver.url), [p.full_patient() for _ in range(4)]
 
+    def write(patient):
+        """Only an update that names the version removes a death."""
+        path = f"Patient/{patient['id']}"
+        read = fhir.request("GET", path)
+        meta = {"meta": patient.get("meta", {}) | {"versionId": json.loads(read.body)["meta"]["versionId"]}} if read.status == 200 else {}
+        return read.status in (200, 404) and fhir.request("PUT", path, patient | meta).status in (200, 201)
+
     def write_round(turn):
         for index, patient in enumerate(patients):
             changed = patient | {"generalPractitioner": [p.practice(f"Y1000{(turn + index) // 2}")]} | (
                 {"deceasedDateTime": DIED} if (turn + index) % 3 == 1 else {})
-            processes.wait_until("a write", lambda c=changed: fhir.request("PUT", f"Patient/{c['id']}", c).status in (200, 201), SECONDS)
+            processes.wait_until("a write", lambda c=changed: write(c), SECONDS)
 
     for turn in range(12):
         receiver.status = 503 if turn in (2, 3, 4) else 200

@@ -176,6 +176,7 @@ def test_a_removed_nomination_is_reported_until_it_is_resolved(town, cluster, re
         town.pds.change(p.patient, deceasedBoolean=True)
         town.expect(town.practice, (p, "deceased"))
     with check("a new nomination ends it"):
+        town.pds.change(p.patient, deceasedBoolean=False)
         town.nominate(p, town.theirs)
         town.expect(town.practice, acknowledged="true")
         assert sorted(town.eps.download(town.theirs)) == sorted([(healthy.id, 1), (p.id, 1)])

@@ -32,6 +32,7 @@ def send(cluster, method, path, body=None):
 
 
 def write(cluster, numbers, family, base=""):
+    """Each Patient is dead, so it also has an identity record, which stays as it is."""
     for n in numbers:
         send(cluster, "PUT", f"{base}/Patient/p{n}", {
             "resourceType": "Patient", "id": f"p{n}", "name": [{"family": family}], "birthDate": f"{1980 + n % 3}-06-01",
@@ -118,7 +119,7 @@ def test_a_restore_uses_the_entries_of_unchanged_records(site):
     site.ctl.ok("backup", "copy", "--repository", live, "--to", repository)
     with check("the index is in the cluster's time zone, and later writes remove its rows"):
         restored, said = restore(site, repository, *target)
-        assert "covers 9 of 13 records" in said and searches(restored) == expected
+        assert "covers 21 of 27 records" in said and searches(restored) == expected
         assert repaired(restored) == 0
         write(restored, [0], "Other")
         assert searches(restored)[0] == expected[0][1:]
@@ -157,12 +158,12 @@ def test_a_forged_index_is_found_without_a_drill(site, monkeypatch, online):
     forge(site, point)
     with check("the sample finds it before the base opens"):
         cluster, said = restored()
-        assert "FORGED OR DAMAGED: 12 of 12 entries" in said and repaired(cluster) == 0 and searches(cluster) == expected
+        assert "FORGED OR DAMAGED: 12 of 24 entries" in said and repaired(cluster) == 0 and searches(cluster) == expected
         cluster.kill()
     with check("the cluster repairs and reports what the sample has missed"):
         monkeypatch.setenv("SPINE_INDEX_SAMPLE", "0")
         cluster, said = restored()
-        assert "covers 12 of 12" in said and repaired(cluster) == 12
+        assert "covers 24 of 24" in said and repaired(cluster) == 12
         assert searches(cluster, [*QUERIES, "family=okafos"]) == [*expected, []]
         assert send(cluster, "GET", "/Patient?family=okafos&_summary=count")["total"] == 0
         assert "was forged or damaged" in log(cluster.nodes[0])
@@ -214,7 +215,7 @@ def test_a_clear_text_point_has_the_index(site):
     expected = searches(source)
     site.ctl.ok("backup", "verify", point)
     data, said = restored(point)
-    assert "covers 12 of 12" in said
+    assert "covers 24 of 24" in said
     with check("so has the point of a stopped node"):
         site.ctl.ok("backup", "create", again := site.path("point"), "--data-dir", data)
         assert len(packs_of(again)) == 1
@@ -244,7 +245,7 @@ def test_partitions_have_the_parameters_of_their_base(site):
 def test_a_drill_finds_a_wrong_entry(site):
     def drill(*words):
         result = site.ctl.run("backup", "drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"), "-o", "json", *words)
-        assert ("covers 12 of 12" in result.stderr) == (result.returncode == 0), result
+        assert ("covers 24 of 24" in result.stderr) == (result.returncode == 0), result
         return {one["name"]: one["status"] for one in json.loads(result.stdout)["checks"]}["FHIR index"], result.returncode
 
     source, point = filled(site)
@@ -291,7 +292,7 @@ def test_pruning_deletes_the_terms_of_an_erased_patient_and_keeps_the_rest(site)
     assert b"okafor" in kept and b"erased" not in kept
     site.ctl.ok("backup", "verify", repository, *site.identity)
     restored, said = restore(site, repository)
-    assert "covers 12 of 12" in said and searches(restored) == searches(source)
+    assert "covers 24 of 24" in said and searches(restored) == searches(source)
 
 
 @pytest.mark.full
@@ -325,7 +326,7 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, online):
     assert b"erased" in index_bytes(site, repository)
     with check("after the erasure its terms are gone, also where the id was used again"):
         restored, said = restored_to("--latest")
-        assert "covers 12 of 14" in said and searches(restored, queries) == after
+        assert "covers 26 of 29" in said and searches(restored, queries) == after
         assert (after[0], count(restored, "erased"), count(restored, "later")) == ([], 0, 1)
         restored.ok("backup", "create", again := site.path("point"), "--recipient", site.recipient)
         exported = index_bytes(site, again)
@@ -334,13 +335,13 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, online):
     with check("before it, holds keep the erased and the restricted patients out of searches"):
         restored, said = restored_to("--to-time", clean)
         held = [[key for key in found if key not in ("p20", "p21", "p22")] for found in before]
-        assert "covers 15 of 22" in said and searches(restored, queries) == held
+        assert "covers 30 of 37" in said and searches(restored, queries) == held
         assert count(restored, "erased") == count(restored, "hidden") == 0
     with check("a point of the held base keeps the holds, and clearing them shows the whole index"):
         restored.ok("backup", "create", repository := site.path("point"), "--recipient", site.recipient)
         restored.kill()
         restored, said = restored_to()
-        assert "covers 22 of 22" in said and searches(restored, queries) == held
+        assert "covers 37 of 37" in said and searches(restored, queries) == held
         restored.ok("backup", "holds", "clear", "--all")
         assert searches(restored, queries) == before
     with check("a repeated erasure removes the restored terms"):
