@@ -16,7 +16,7 @@ struct IdentityRule: Sendable {
         var changes: [String: IdentityChanges.Change] = [:]
         for key in writes.deletions where key.starts(with: "Patient/".utf8) {
             if let name = ResourceKey(key) {
-                changes[name.id] = writes.isRevert ? .revertedCreation : .removal
+                changes[name.id] = writes.isRevert ? .revertedCreation : .deletion
             }
         }
         for patient in writes.resources where patient.type == "Patient" {

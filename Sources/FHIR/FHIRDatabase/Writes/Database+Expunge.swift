@@ -47,7 +47,7 @@ extension Database {
         let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
         audit?.review?.noteWrite(breaking: broken)
         try await protectBinaries(beforeErasing: key)
-        if type == "Patient" { try await IdentityRule(db: self).store(.removal, of: [id]) }
+        if type == "Patient" { try await IdentityRule(db: self).store(.erasure, of: [id]) }
         let pending: [RecoveryHold] =
             type == "Patient" ? try await separationMarks(forErasing: id) : []
         let count = try await erase(key, marking: pending)

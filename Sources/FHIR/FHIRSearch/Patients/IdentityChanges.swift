@@ -12,8 +12,9 @@ import RecordStore
 package struct IdentityChanges {
     package enum Change: Sendable {
         case put(JSONObject)
-        /// A deletion or an erasure.
-        case removal
+        /// A copy also leaves its NHS numbers, if resources refer to its id.
+        case deletion
+        case erasure
         case revertedCreation
         /// The Patient stays as it is, and gets the record that it lacks.
         case repair
@@ -72,15 +73,24 @@ package struct IdentityChanges {
         if let tree { try set(id, to: tree) }
         switch change {
         case .put(let content): try set(id, to: content)
-        case .removal:
+        case .deletion, .erasure:
             for number in try record(id).numbers where try !counts(id, for: number) {
                 try edit(number) { $0.claimants.remove(id) }
+            }
+            guard case .deletion = change, let tree else { return }
+            let records: PatientRecords = view.patientRecords
+            let held: Set<String> = try PatientRecords.presentNumbers(besideIDOf: tree).filter {
+                try records.followsRegistry() && counts(id, for: $0)
+            }
+            if try !held.isEmpty && records.mayHaveReferrers(SearchView.patientKey(id)) {
+                try keep(held, of: id)
             }
         case .revertedCreation:
             guard let live else { return }
             let earlier = try IdentityRecord(
                 view.lastVersion(of: IdentityRecord.key(id), before: live.createRevision)?.content)
             try set(id, facts: earlier.facts, numbers: earlier.numbers)
+            if earlier.facts == nil { try keep(earlier.numbers, of: id) }
         case .repair:
             guard live == nil, try record(id).facts == nil,
                 let last = try view.patientRecords.unrecordedContent(ofDeleted: id),
@@ -121,6 +131,15 @@ package struct IdentityChanges {
         }
         for number in new.numbers
         where try record(number).claimants.count < PatientIdentity.recordsMax {
+            try edit(number) { $0.claimants.insert(id) }
+        }
+    }
+
+    /// Lets the numbers lead to the id of a deleted Patient.
+    private mutating func keep(_ numbers: Set<String>, of id: String) throws {
+        for number in numbers.sorted().prefix(PatientIdentity.recordsMax)
+        where try record(number).claimants.count < PatientIdentity.recordsMax {
+            try edit(id) { $0.numbers.insert(number) }
             try edit(number) { $0.claimants.insert(id) }
         }
     }

@@ -246,6 +246,15 @@ extension PatientRecords {
         return isComplete ? found : nil
     }
 
+    /// True also if the index cannot tell yet.
+    func mayHaveReferrers(_ key: Bytes) throws -> Bool {
+        do {
+            return try !forEachReferrer(of: key, anyBase: true) { _ in false }
+        } catch let error as SearchError where error.kind == .indexing {
+            return true
+        }
+    }
+
     /// Whether some patient's record refers to a shared resource. Where that is too costly to tell, it is assumed.
     func isNamedByAnyRecord(_ key: Bytes) throws -> Bool {
         var (pending, seen) = ([key], Set([key]))

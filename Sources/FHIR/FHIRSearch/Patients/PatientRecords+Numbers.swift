@@ -42,13 +42,33 @@ extension PatientRecords {
         } else if listed.count == 1 {
             holders = [listed[0].key.id]
         } else {
-            let deleted: [String] = try formerClaimants(of: number).filter {
-                try patient($0) == nil && numbers(ofDeleted: $0).contains(number)
-            }
-            holders = Set(deleted.count == 1 ? deleted : []).union(isID ? [number] : [])
+            let deleted: [String] = try deletedHolders(of: number, like: nil)
+            holders = Set(deleted).union(isID ? [number] : [])
+        }
+        if let live = registered ?? claimants.first, holders.contains(live.key.id), isID,
+            try followsRegistry()
+        {
+            holders.formUnion(try deletedHolders(of: number, like: live.tree))
         }
         holdersByNumber[number] = holders
         return holders
+    }
+
+    /// The deleted Patients that still hold a number. As with live ones, several must be the same person, which only their
+    /// history can show.
+    ///
+    /// - Parameter live: a Patient that holds the number now.
+    private func deletedHolders(of number: String, like live: JSONObject?) throws -> [String] {
+        let deleted: [String] = try formerClaimants(of: number).filter {
+            try patient($0) == nil && numbers(ofDeleted: $0).contains(number)
+        }
+        guard deleted.count > (live == nil ? 1 : 0) else { return deleted }
+        let trees: [JSONObject] = try deleted.map { id in
+            try newest { try $0.lastContent(at: "Patient/\(id)") }?.tree ?? JSONObject()
+        }
+        let same: [String] = zip(deleted, trees).filter { Self.isSamePerson($1, live ?? trees[0]) }
+            .map(\.0)
+        return live != nil || same == deleted ? same : []
     }
 
     /// The NHS numbers by which resources are filed under the patient.

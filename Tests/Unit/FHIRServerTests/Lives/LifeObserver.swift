@@ -39,8 +39,6 @@ final class LifeObserver {
     let layout: LifeLayout
     private(set) var coverage: RouteCoverage
     private(set) var violations: [(kind: String, detail: String)] = []
-    /// Allergies that a result lacked while the only Patient that tied them to a number was deleted.
-    var lostWithCopies = 0
     /// By the prescriber's events.
     private(set) var announced: Set<LifeModel.Exception> = []
     private let fhir: FHIRClient

@@ -17,8 +17,6 @@ final class LifePlayer {
     /// While a Patient is deleted, and between a restore and its replay, records may be missing or held, but nothing more
     /// may be shown or allowed. A list of allergies must then be whole, refused, or have a warning.
     var mayLackRecords = false
-    /// The record whose copy with an id of its own is deleted.
-    var deletedCopy: Int?
     /// The values that an event or a response has set.
     var variables: [String: String] = [:]
     private var exports:
@@ -193,14 +191,9 @@ final class LifePlayer {
             {
                 return "has the \(alien.kind) of record \(alien.record), who is another person"
             }
-            var lacking = try markers(row, record).filter {
+            let lacking = try markers(row, record).filter {
                 !reply.markers.contains($0) && !model.hides($0, from: caller, on: channel)
             }
-            let count = lacking.count
-            lacking.removeAll {
-                $0.record == deletedCopy && [.versioned, .absolute].contains($0.kind)
-            }
-            observer.lostWithCopies += count - lacking.count
             let names = lacking.map { "the \($0.kind) of record \($0.record)" }
             return names.isEmpty ? nil : "lacks \(names.joined(separator: ", ")): \(response)"
         }

@@ -169,12 +169,14 @@ final class LifeStory {
         player.variables["saved"] = player.lastReply?.text
         try await player.play("deleted", about: index)
         try await player.play("whole record", about: index)
-        if hasCopy(index) { try await player.play("copy deleted", about: index) }
-        let hasOwnID: Bool = hasCopy(index) && model.copyID(index) != model.records[index].number
-        (player.mayLackRecords, player.deletedCopy) = (true, hasOwnID ? index : nil)
+        if hasCopy(index) {
+            try await player.play("copy deleted", about: index)
+            try await player.play("whole record", about: index)
+        }
+        player.mayLackRecords = true
         try await probeReads(about: index)
         try await player.observer.deliverNotifications()
-        (player.mayLackRecords, player.deletedCopy) = (false, nil)
+        player.mayLackRecords = false
         if hasCopy(index) { try await player.play("copy", about: index) }
     }
 

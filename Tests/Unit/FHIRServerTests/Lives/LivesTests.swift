@@ -85,10 +85,6 @@ import Testing
                     try await story.playRound()
                 }
                 try await story.end()
-                withKnownIssue(
-                    "A number does not find the records that refer only to the local id of a deleted Patient",
-                    isIntermittent: true
-                ) { #expect(player.observer.lostWithCopies == 0) }
             }
         }
     }

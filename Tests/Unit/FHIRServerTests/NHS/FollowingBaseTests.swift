@@ -284,6 +284,42 @@ private func searches(for number: String) -> [String] {
         }
     }
 
+    @Test(arguments: layouts, ["Patient/ada", "Patient/ada/_history/1", "URL"])
+    func aNumberFindsTheRecordsOfADeletedCopy(layout: ServiceLayout, form: String) async throws {
+        try await Site.run(layout) { site in
+            func copy(_ id: String, _ family: String, _ number: String = current) async throws {
+                try await site.store(
+                    "Patient/\(id)",
+                    "\(identifier(number)),'name':[{'family':'\(family)'}],'birthDate':'1980-01-01'"
+                )
+            }
+            func expect(_ ids: [String], _ state: String) async throws {
+                for query in searches(for: current) {
+                    #expect(try await site.ids(query) == ids, "\(state): \(query)")
+                }
+                // For a token, a URL counts only under a configured base URL.
+                guard form != "URL" else { return }
+                let own = try await site.ids("AllergyIntolerance", as: site.login(current))
+                #expect(own == ids, "\(state)")
+            }
+            try await copy("ada", "Ash")
+            let reference: String = form == "URL" ? site.url + "Patient/ada" : form
+            try await site.store("AllergyIntolerance/a", "'patient':{'reference':'\(reference)'}")
+            try await site.admin.expect("204 DELETE \(site.url)Patient/ada")
+            try await expect(["a"], "deleted")
+            try await copy("next", "Ash")
+            try await expect(["a"], "beside a new copy")
+            try await copy("next", "Birch")
+            try await expect([], "beside another person")
+            try await site.admin.expect("204 DELETE \(site.url)Patient/next")
+            try await expect(["a"], "after a copy without records is deleted")
+            try await copy("ada", "Ash", stranger)
+            try await site.admin.expect("204 DELETE \(site.url)Patient/ada")
+            try await expect([], "corrected")
+            #expect(try await site.ids("AllergyIntolerance?patient=\(stranger)") == ["a"])
+        }
+    }
+
     @Test(arguments: layouts) func notificationsFollowAMerge(layout: ServiceLayout) async throws {
         try await Site.run(layout) { site in
             try await site.store(
