@@ -292,7 +292,8 @@ def test_pruning_deletes_the_terms_of_an_erased_patient_and_keeps_the_rest(site)
     assert b"okafor" in kept and b"erased" not in kept
     site.ctl.ok("backup", "verify", repository, *site.identity)
     restored, said = restore(site, repository)
-    assert "covers 24 of 24" in said and searches(restored) == searches(source)
+    # The erased patient's identity record stays.
+    assert "covers 25 of 25" in said and searches(restored) == searches(source)
 
 
 @pytest.mark.full
