@@ -36,7 +36,14 @@ class PDSEvents:
             patient = self.patients[turn % 2] | {"generalPractitioner": [people.practice(f"Y{10000 + turn // 6}")]}
             if turn % 5 == 2:
                 patient["deceasedDateTime"] = "2024-05-31T23:30:00+00:00"
-            self.rest.request("PUT", f"/{PDS_BASE}/Patient/{patient['id']}", (200, 201), patient)
+            # Only an update that names the version removes a death. 412 follows an attempt whose outcome was unknown.
+            url = f"/{PDS_BASE}/Patient/{patient['id']}"
+            version = self.rest.request("GET", url, (200, 404)).get("meta", {}).get("versionId")
+            if version:
+                self.rest.request("PUT", url, (200, 412), patient | {"meta": patient.get("meta", {}) | {"versionId": version}},
+                                  {"If-Match": f'W/"{version}"'})
+            else:
+                self.rest.request("PUT", url, (200, 201), patient)
             if turn and self.stops.wait(PAUSE_SECONDS):
                 return
 
