@@ -26,8 +26,8 @@ final class TestRecordService: RecordService {
         var journal: [[Operation]] = []
         var entries: [LogEntry] = []
         var ticketless = 0
-        /// The journal lacks their writes.
-        var hasTransactions = false
+        /// Set by a transaction across partitions too, whose writes the journal lacks.
+        var expungesInPlace = false
         var level = ClusterLevel.latest
     }
 
@@ -71,11 +71,14 @@ final class TestRecordService: RecordService {
     /// Calls so far that were made without a gatekeeper's ticket.
     var callsWithoutTicket: Int { state.withLock { $0.ticketless } }
 
+    /// Makes `expunge` use the store's own command, which keeps the other versions' authors.
+    func expungeInPlace() { state.withLock { $0.expungesInPlace = true } }
+
     /// Replays the transactions into a new store, with another key in place of this one. Revisions stay the same, and
     /// the change log has no trace of the erasure. The search index is dropped. Not safe beside other calls.
     func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
         let count = try await history(of: key, limit: .max, before: nil).count
-        if state.withLock(\.hasTransactions) {
+        if state.withLock(\.expungesInPlace) {
             try apply(.expunge(key: key), nil)
             return count
         }
@@ -172,7 +175,7 @@ final class TestRecordService: RecordService {
             case .turn, .leave: return .unserved
             case .apply(let command), .queue(let command, _):
                 await beforeWrite(.transaction(command))
-                if command.part != nil { state.withLock { $0.hasTransactions = true } }
+                if command.part != nil { state.withLock { $0.expungesInPlace = true } }
                 let result = try outcome(of: .transaction(command), nil).result.mapError(
                     RecordServiceError.refused
                 ).get()

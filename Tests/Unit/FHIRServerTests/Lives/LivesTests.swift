@@ -43,6 +43,7 @@ import Testing
             }
         ) { fhir, gatekeeper, bases in
             try await layout.addBases(to: bases, beside: fhir)
+            for (store, _) in bases.replicas + bases.furtherReplicas { store.expungeInPlace() }
             gatekeeper.state.withLock { ($0.policy, $0.audits) = (mode, true) }
             try await test(
                 LifePlayer(LifeObserver(fhir, gatekeeper, bases, layout), seed: UInt64(seed)))
