@@ -14,8 +14,9 @@ from lib import auth
 from lib.backups import endpoints
 from lib.demographics import security
 
+pytestmark = pytest.mark.full
 
-@pytest.mark.full
+
 def test_binaries_are_protected_at_every_step(clusters, spinectl, pytestconfig):
     keys, point, released = clusters.folder / "keys", clusters.folder / "point", pytestconfig.option.released
     cluster = clusters.new(sandbox=False, flags=spinectl.ok("fhir", "keygen", keys).stdout.split())

@@ -155,7 +155,7 @@ def test_an_unindexed_parameter_is_refused_until_it_is_switched_back(clusters, r
         listed = {f"{name}.{parameter['name']}" for name, each in types.items() for parameter in each["searchParam"]}
         assert listed.isdisjoint(OFF) and "Practitioner.gender" in listed and "Patient:organization" not in types["Organization"]["searchRevInclude"]
         assert [each["valueString"] for each in json.loads(server.get("$reindex").body)["parameter"] if each["name"] == "unindexed-parameter"] == OFF
-    for name, cause in [("Patient.identifier", "identity"), ("Patient._security", "policy"), ("Task.period", "EPS"), ("Patient.birthdate", "tracing"),
+    for name, cause in [("Patient.identifier", "identity"), ("Patient._security", "policy"), ("Task.period", "services' own searches"), ("Patient.birthdate", "tracing"),
                         ("Observation.performer", "compartments"), ("Patient.gendr", "has none"), ("Resource._source", "has none")]:
         response = server.post("SearchParameter", switch(name))
         assert response.status == 422 and cause.encode() in response.body, response
