@@ -39,7 +39,8 @@ package enum ServerKeys {
 
     /// What an excluded version of one of these keys has done that a revert leaves in force; nil if it is harmless.
     static func harm(of version: RecordVersion, in base: KeyspaceID) -> String? {
-        if version.key == BasePatients.key {
+        // A revert only ever makes a base follow PDS again.
+        if version.key == BasePatients.key, BasePatients(stored: version.content?.value) == .nhs {
             return
                 "changed whose patients \(base) has; check it with `spinectl keyspace show`, and use `spinectl keyspace set --patients`"
         }
@@ -53,16 +54,14 @@ package enum ServerKeys {
                 ? nil
                 : "acknowledged exceptions of prescriptions in \(base); review them with `spinectl eps exceptions --all`"
         }
-        if version.key.starts(with: "$binary/".utf8), version.content?.version != 1,
-            (try? BinaryProtection(version.content))?.label ?? .unrestricted == .unrestricted
-        {
+        if version.key.starts(with: "$binary/".utf8), version.isExpunge {
             return
-                "opened Binaries in \(base); look for $unprotect in the audit log, and store their letters again"
+                "erased the protection of Binaries in \(base); store their letters again"
         }
         guard version.content == nil, !version.isByRetention else { return nil }
-        if version.key.starts(with: "$identity/".utf8) {
+        if version.key.starts(with: "$identity/".utf8), version.isExpunge {
             return
-                "deleted identity records in \(base); delete the key $identities there, so that the leader writes them again"
+                "erased identity records in \(base), so deleted Patients may have lost their facts; find them in a restore under another name"
         }
         // The server deletes the mark of a separation once it has listed the records.
         if version.key.starts(with: holdPrefix),

@@ -160,17 +160,18 @@ def test_a_kept_record_gets_its_restriction_back(site):
     assert {each["gender"] for each in found} == {"other"}
 
 
-def test_a_revert_warns_if_a_deleted_patient_came_and_went(site):
-    def store_and_delete():
-        site.put({"resourceType": "Patient", "id": "gone"})
-        expect(204, site.server.request("DELETE", "Patient/gone"))
-
-    starts = []
-    for _ in range(2):
-        starts.append(backups.now())
-        store_and_delete()
-    warnings = [site.cluster.run(*site.reverting(start), "--dry-run", code=0).stderr for start in starts]
-    assert ["stored a deleted Patient" in text for text in warnings] == [False, True]
+def test_a_deleted_patient_who_came_and_went_gets_her_restriction_back(site):
+    patient, label = {"resourceType": "Patient", "id": "gone"}, {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}
+    site.put(patient | {"meta": {"security": [label]}})
+    expect(204, site.server.request("DELETE", "Patient/gone"))
+    start = backups.now()
+    site.put(patient)
+    expect(200, site.server.post("Patient/gone/$meta-delete", {"resourceType": "Parameters", "parameter": [{"name": "meta", "valueMeta": {"security": [label]}}]}))
+    expect(204, site.server.request("DELETE", "Patient/gone"))
+    site.cluster.ok(*site.reverting(start))
+    expect(410, site.server.get("Patient/gone"))
+    site.put(patient)
+    assert expect(200, site.server.get("Patient/gone"))["meta"].get("security") == [label]
 
 
 def test_a_forged_cancellation_goes_and_later_steps_stay(site):

@@ -5,7 +5,7 @@ import JSON
 import Primitives
 import RecordModel
 
-/// One step of `backup revert`: a resource or a receipt returns to an earlier version.
+/// One step of `backup revert`: a resource, a receipt or a protection returns to an earlier version.
 package struct Reversion: Sendable {
     package enum Outcome: Sendable {
         case written
@@ -15,6 +15,8 @@ package struct Reversion: Sendable {
     }
 
     fileprivate var writes: WriteSet
+    fileprivate var protection: Protection?
+    fileprivate var hasOthers: Bool = false
     /// Resources whose unique values do not count, because the same revert is about to replace them.
     package var vacating: [Bytes] = []
     /// The URL at which a Subscription was written.
@@ -26,6 +28,12 @@ package struct Reversion: Sendable {
     package init(
         _ key: Bytes, to earlier: Record?, over expected: Revision?, rules: any ServiceRules
     ) throws(FHIRFailure) {
+        if let earlier, Self.isProtection(key) {
+            (writes, protection) = (
+                WriteSet(), Protection(intended: earlier, known: expected ?? .none)
+            )
+            return
+        }
         let name = ResourceKey(key)
         guard
             name != nil || key.starts(with: "$request/".utf8)
@@ -66,6 +74,7 @@ package struct Reversion: Sendable {
 
     /// Makes another record's step part of the same transaction.
     package mutating func add(_ other: Reversion) {
+        (protection, hasOthers) = (protection ?? other.protection, true)
         writes.compares += other.writes.compares
         writes.deletions += other.writes.deletions
         writes.resources += other.writes.resources
@@ -81,6 +90,12 @@ extension Database {
     /// It skips validation and the checks of references. The base accepted the version once, the intruder may have
     /// changed the profiles since, and related resources return one by one.
     package func revert(_ step: Reversion) async throws(FHIRFailure) -> Reversion.Outcome {
+        if let protection = step.protection {
+            guard !step.hasOthers else {
+                throw FHIRFailure(.invalidRequest, .value, "A protection must be reverted alone")
+            }
+            return try await putBack(protection) ? .written : .changed
+        }
         let commit = Commit(
             db: self, base: step.base, wantsWarnings: false,
             subscriptions: SubscriptionRules(countMax: .max, countPerCallerMax: .max) { _, _ in })

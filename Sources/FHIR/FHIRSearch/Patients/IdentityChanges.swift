@@ -7,7 +7,8 @@ import RecordStore
 /// The writes of identity records that must commit with some writes of Patients.
 ///
 /// Invariants:
-/// 1. Only new content removes a fact. A deletion or an erasure removes none, unless it reverts the Patient's creation.
+/// 1. Only new content removes a fact. A deletion or an erasure removes none, unless it reverts the Patient's creation. A
+///    revert also removes the links and deaths that excluded writes have added.
 /// 2. A record's `successor` lists it in `replaces`.
 package struct IdentityChanges {
     package enum Change: Sendable {
@@ -16,6 +17,8 @@ package struct IdentityChanges {
         case deletion
         case erasure
         case revertedCreation
+        /// The record as it would be without excluded writes. A Patient that exists still speaks for itself.
+        case restored(IdentityRecord)
         /// The Patient stays as it is, and gets the record that it lacks.
         case repair
     }
@@ -91,6 +94,10 @@ package struct IdentityChanges {
                 view.lastVersion(of: IdentityRecord.key(id), before: live.createRevision)?.content)
             try set(id, facts: earlier.facts, numbers: earlier.numbers)
             if earlier.facts == nil { try keep(earlier.numbers, of: id) }
+        case .restored(let earlier):
+            try restore(earlier, of: id, isAbsent: live == nil)
+            // Whether it is merged may have changed.
+            if let tree { try set(id, to: tree) }
         case .repair:
             guard live == nil, try record(id).facts == nil,
                 let last = try view.patientRecords.unrecordedContent(ofDeleted: id),
@@ -98,6 +105,33 @@ package struct IdentityChanges {
             else { return }
             try set(id, to: last)
         }
+    }
+
+    private mutating func restore(_ earlier: IdentityRecord, of id: String, isAbsent: Bool) throws {
+        let (now, people): (IdentityRecord, PatientRecords) = (try record(id), view.patientRecords)
+        let replaces: Set<String> = try now.replaces.union(earlier.replaces).filter { name in
+            // A deleted Patient's own record may be restored after this one.
+            try earlier.replaces.contains(name) && people.patient(name) == nil
+                || people.source(name).flatMap { PatientIdentity.successor(of: $0.members) } == id
+        }
+        try edit(id) {
+            ($0.replaces, $0.claimants) = (replaces, $0.claimants.union(earlier.claimants))
+        }
+        guard isAbsent else { return }
+        var facts: JSONObject? = earlier.facts
+        // No recovery hold would stand in for an honest restriction that is undone here.
+        if let present = now.facts,
+            Demographics.Confidentiality(restrictionOf: present)
+                > Demographics.Confidentiality(restrictionOf: facts ?? JSONObject())
+        {
+            facts = facts ?? JSONObject()
+            facts?["meta"] = present["meta"]
+        }
+        try set(
+            id, facts: facts,
+            numbers: earlier.numbers.isEmpty && facts?["meta"] != nil
+                ? now.numbers : earlier.numbers)
+        try keep(earlier.numbers, of: id)
     }
 
     private mutating func set(_ id: String, to patient: JSONObject) throws {

@@ -153,7 +153,11 @@ package struct RevertOperation {
                 "the plan is no longer the one with that hash; nothing was done. Review it again with --dry-run"
             )
         }
-        if plan.counts.isEmpty {
+        if plan.protections.count > 0, mergedList == nil {
+            workspace.note(
+                "the revert also puts back the protection that the selected writes took from patients or Binaries, in up to \(plan.protections.count.counting("record"))"
+            )
+        } else if plan.counts.isEmpty, plan.protections.count == 0 {
             workspace.warn(
                 "no selected record was written in this period; check --from, --to, --prefix and --actor"
             )

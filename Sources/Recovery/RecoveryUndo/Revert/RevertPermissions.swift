@@ -20,13 +20,14 @@ struct RevertPermissions {
     func check(_ step: RevertPlan.Step) throws(BackupProblem) {
         guard let (name, privileges) = user else { return }
         let keyspace = step.keyspace.whole
+        let isReconciled: Bool = step.isOfResource || step.isOfReceipt || step.isOfProtection
         let lacking: String
         if !privileges.writable(in: keyspace).covers(.key(step.key)) {
             let key = String(decoding: step.key, as: UTF8.self).debugDescription
             lacking = "write permission on \(key) in keyspace \(keyspace)"
-        } else if step.isOfResource || step.isOfReceipt, !privileges.duties.contains(.recover) {
+        } else if isReconciled, !privileges.duties.contains(.recover) {
             lacking = "the role recovery to revert FHIR resources"
-        } else if !step.isOfResource, !step.isOfReceipt,
+        } else if !isReconciled,
             let right = privileges.recordRight(writing: [.key(step.key)], in: keyspace),
             privileges.denial(needing: right) != nil
         {

@@ -1,3 +1,4 @@
+import FHIRSearch
 import Primitives
 import RecordModel
 import RecoveryAnalysis
@@ -50,6 +51,9 @@ extension RevertPlan {
             each(step)
             workspace.progress("reverting records", done.values.reduce(0, +), of: steps.count)
         }
+        // A damaged record would fail the writes of its neighbours, and no resource must return unprotected.
+        try await protections.apply(writer, permissions, where: \.isDamaged)
+        try await protections.apply(writer, permissions) { _ in true }
         for phase in Phase.allCases where phases.contains(phase) {
             let cursor = try steps.cursor()
             try await Self.process {
@@ -70,6 +74,10 @@ extension RevertPlan {
         let finished: Int = done.values.reduce(0, +)
         precondition(
             finished == steps.count, "the revert took \(finished) of its \(steps.count) steps")
+        // Until now, the excluded Patients have spoken for their records.
+        try await protections.apply(writer, permissions) {
+            $0.key.starts(with: IdentityRecord.prefix)
+        }
         try await revertReceipts()
         (counts, applied, listed) = (done, results, remaining)
     }

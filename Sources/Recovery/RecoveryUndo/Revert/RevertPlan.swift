@@ -23,6 +23,7 @@ package final class RevertPlan {
     /// The honest writes that may be in the wrong patient's record. Each of their records has a `review` step.
     package let merges: MergeReview
     let standing: StandingForgeries
+    let protections: RevertProtections
     /// Pairs of a record and a reason, from which the `review` steps are made.
     private let doubts: ListedKeys
     let writer: RevertWriter
@@ -64,6 +65,7 @@ package final class RevertPlan {
         self.workspace = workspace
         merges = MergeReview(scratch: workspace.scratch)
         standing = StandingForgeries(scratch: workspace.scratch)
+        protections = RevertProtections(workspace: workspace)
         doubts = ListedKeys(scratch: workspace.scratch)
         units = RevertUnits(selection)
         partial = PartialReverts(scratch: workspace.scratch)
@@ -92,6 +94,10 @@ package final class RevertPlan {
                     source, keyspace, undoing: period, selection, excluding: exclusions)
                 scan.skipped = partial.add
                 if keyspace.isFHIR {
+                    scan.protection = { try self.addProtection($0) }
+                    scan.patient = { [protections] in
+                        try protections.addPatient($0, in: keyspace, isCreated: $1)
+                    }
                     scan.later = { try later.add($0, after: $1, in: keyspace, isTrusted: true) }
                     scan.atStart = { [merges] in try merges.addEarlier($0, in: keyspace) }
                 }
@@ -109,6 +115,7 @@ package final class RevertPlan {
                 try add(step)
             }
         }
+        for base in protections.bases.sorted() { try await keyspaces?.check(base) }
         let (bases, cursor) = (Set(written.map(\.whole)), try suspects.cursor())
         while let suspect = try cursor.nextStep(where: { bases.contains($0.keyspace.whole) }) {
             let step = try await writer.checked(suspect)
@@ -232,6 +239,14 @@ package final class RevertPlan {
         phases.insert(step.phase)
         counts[step.action, default: 0] += 1
         workspace.progress("comparing records with the cluster", steps.count, of: 0)
+    }
+
+    @inline(never) private func addProtection(_ entry: RevertProtections.Entry) throws {
+        try protections.add(entry)
+        guard !permissions.allows(entry.step(isExact: true)) else { return }
+        harms.insert(
+            "excluded writes have changed the protection of patients or Binaries in \(entry.keyspace.whole); to put it back, run this command with the role recovery and write permission on the whole base"
+        )
     }
 
     @inline(never) private func addReceipt(_ step: Step) throws {

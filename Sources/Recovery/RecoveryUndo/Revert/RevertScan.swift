@@ -46,6 +46,8 @@ final class RevertScan {
         var cancellations: Set<String> = []
         var builtOn: [Bytes] = []
         var restriction: RestrictionTrail?
+        /// Of a record of `RevertProtections`, from its first selected version on.
+        var protection: (trail: ProtectionTrail, mayBeRepair: Bool)?
         var hasForgedOrder = false
         /// Its last expunge is selected.
         var hasLostVersions = false
@@ -63,6 +65,9 @@ final class RevertScan {
     var later: ((RowView, RowView?) throws -> Void)?
     /// Receives each key's last version before the period, from `next`.
     var atStart: ((RowView) throws -> Void)?
+    /// These receive the arguments of `RevertProtections`, from `next`.
+    var protection: ((RevertProtections.Entry) throws -> Void)?
+    var patient: ((_ id: ArraySlice<UInt8>, _ isCreated: Bool) throws -> Void)?
     /// The authors of the versions that stay only because they are marked as a revert's.
     private(set) var sparedAuthors: Set<String> = []
     /// What selected writes have done to the server's own keys, which a revert leaves.
@@ -70,6 +75,8 @@ final class RevertScan {
 
     /// By the Subscription's id, the base URL in its cursor. Cursors precede resources in key order.
     private var bases: [Bytes: String] = [:]
+    /// By the Patient's key, the facts that its identity record had before a selected write. Those records come first too.
+    private var facts: [Bytes: Bytes] = [:]
     private let cursor: RowCursor
     private let keyspace: KeyspaceID
     private let undone: RevertSelection
@@ -95,6 +102,7 @@ final class RevertScan {
                 return nil
             }
             if let row = history.atStart { try atStart?(row) }
+            try noteProtection(history)
             if let step = try step(history) ?? suspect(history) { return step }
         }
     }
@@ -108,6 +116,28 @@ final class RevertScan {
             }
             if newest == nil || newest?.key == key { return try step(history) }
         }
+    }
+
+    private func noteProtection(_ history: History) throws {
+        guard let newest = history.previous else { return }
+        if history.last != nil, has("Patient/", newest) {
+            try patient?(
+                newest.key.dropFirst("Patient/".utf8.count),
+                history.before?.isDeletion != false && !history.hasLostVersions)
+        }
+        guard let (trail, mayBeRepair) = history.protection else { return }
+        let keys: [Bytes?] = [Bytes(newest.key), RevertProtections.subject(of: newest.key)]
+        guard keys.contains(where: { $0?.starts(with: selection.prefix) == true }) else {
+            harms.insert(
+                "excluded writes have changed the protection of patients or Binaries in \(keyspace.whole) outside --prefix, which this revert leaves"
+            )
+            return
+        }
+        try protection?(
+            RevertProtections.Entry(
+                keyspace: keyspace, key: Bytes(newest.key), value: trail.value,
+                withAdditions: trail.valueWithAdditions, revision: newest.modRevision.rawValue,
+                mayBeRepair: mayBeRepair, isDamaged: trail.isDamaged))
     }
 
     private func has(_ prefix: String, _ row: RowView) -> Bool {
@@ -160,8 +190,15 @@ final class RevertScan {
             }
         }
         if keyspace.isFHIR, isSelected, history.restriction == nil {
-            history.restriction = RestrictionTrail(after: try previous?.record()?.value)
+            let before: Record? = try previous?.record()
+            history.restriction = RestrictionTrail(after: before?.value ?? facts[Bytes(row.key)])
+            if let subject = RevertProtections.subject(of: row.key) {
+                let trail = ProtectionTrail(Bytes(row.key), from: before, after: before)
+                history.protection = (trail, before == nil && row.actor == nil)
+                facts[subject] = trail.facts.map { JSONValue.object($0).serialized() }
+            }
         }
+        try history.protection?.trail.take(row.decoded(), isExcluded: isSelected)
         history.restriction?.take(try row.record()?.value, isSelected: isSelected)
         let endsLease =
             history.isInRun && row.isDeletion && !row.isExpunge && previous?.lease != LeaseID.none
@@ -184,13 +221,6 @@ final class RevertScan {
         history.isInRun = isSelected || endsLease
         guard history.isInRun else { return }
         history.last = row
-        // The revert leaves this key absent, and knows only the facts from before its last creation.
-        if row.isDeletion, history.before?.isDeletion == true, has("Patient/", row) {
-            harms.insert(
-                "an excluded write has stored a deleted Patient in \(keyspace.whole) again, and another has deleted it; a revert does not "
-                    + "undo what they did to its labels, merge or death. Find it with `spinectl backup impact`, and store them again"
-            )
-        }
         if history.values.count < Self.runValuesMax {
             let value: Bytes? = try row.record()?.value
             history.values.insert(value.hashValue)
@@ -283,8 +313,10 @@ final class RevertScan {
             action = .keepLeased
         }
         if last.isExpunge { action = .keepExpunged }
-        // Created and deleted within the run, and not seen since.
-        if last.isDeletion, action == .delete, !includesVanished, !history.hasLostVersions {
+        // Created and deleted within the run, and not seen since. A Patient that has come back may lack its facts.
+        if last.isDeletion, action == .delete, !includesVanished, !history.hasLostVersions,
+            facts[Bytes(last.key)] == nil
+        {
             try vanished?(history.revisions)
             try skip()
             return nil

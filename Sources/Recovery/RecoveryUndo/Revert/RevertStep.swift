@@ -122,6 +122,9 @@ extension RevertPlan {
             keyspace.isFHIR && (ResourceKey(key) != nil || key.starts(with: "$ods/".utf8))
         }
         var isOfSubscription: Bool { isOfResource && key.starts(with: "Subscription/".utf8) }
+        var isOfProtection: Bool {
+            keyspace.isFHIR && RevertProtections.subject(of: key[...]) != nil
+        }
         var isOfReceipt: Bool { keyspace.isFHIR && key.starts(with: "$request/".utf8) }
 
         var phase: Phase {
