@@ -146,18 +146,22 @@ extension SearchView {
             }, filters: filters, names: names)
     }
 
-    /// Match the references to the registry's Patients that a token names, and of which the base has no copy.
+    /// Match the references to the registry's Patients that a token names, and of which the base has no copy or
+    /// only a deleted one.
     private func testsWithoutCopy(_ parameter: Parameter, identifier: String) throws -> [ValueTest]
     {
         let parser = parser(parameter)
         return try SearchValue.split(identifier, at: ",").flatMap { token -> [ValueTest] in
             let parts: [String] = parser.parts(token)
             guard let number = parts.last,
-                parts == [number] || parts == [NHSNumber.system, number],
-                try patientRecords.standsAlone(number)
+                parts == [number] || parts == [NHSNumber.system, number]
             else { return [] }
-            return try [parser.local(LocalReference(type: "Patient", id: number))]
-                + otherForms(of: number, parser, of: parameter)
+            var ids: [String] = try patientRecords.deletedLocalPatients(holding: number).sorted()
+            if try patientRecords.standsAlone(number) { ids.append(number) }
+            return try ids.flatMap { id -> [ValueTest] in
+                try [parser.local(LocalReference(type: "Patient", id: id))]
+                    + otherForms(of: id, parser, of: parameter)
+            }
         }
     }
 

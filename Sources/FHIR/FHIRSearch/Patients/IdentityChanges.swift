@@ -13,7 +13,7 @@ import RecordStore
 package struct IdentityChanges {
     package enum Change: Sendable {
         case put(JSONObject)
-        /// A copy also leaves its NHS numbers, if resources refer to its id.
+        /// The Patient also leaves its NHS numbers, if resources refer to its id.
         case deletion
         case erasure
         case revertedCreation
@@ -83,7 +83,7 @@ package struct IdentityChanges {
             guard case .deletion = change, let tree else { return }
             let records: PatientRecords = view.patientRecords
             let held: Set<String> = try PatientRecords.presentNumbers(besideIDOf: tree).filter {
-                try records.followsRegistry() && counts(id, for: $0)
+                try records.hasRegisteredPatients() && counts(id, for: $0)
             }
             if try !held.isEmpty && records.mayHaveReferrers(SearchView.patientKey(id)) {
                 try keep(held, of: id)

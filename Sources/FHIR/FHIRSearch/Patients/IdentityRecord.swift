@@ -32,7 +32,7 @@ package struct IdentityRecord: Equatable, Sendable {
     package var facts: JSONObject?
     /// The ids of the Patients that are merged directly into this one.
     var replaces: Set<String> = []
-    /// The NHS numbers of a restricted or merged Patient, or of a deleted copy, other than its id.
+    /// The NHS numbers of a restricted or merged Patient, or of a deleted one to which resources refer, other than its id.
     var numbers: Set<String> = []
     /// The ids of the Patients that have this name in `numbers`, or had it while they were restricted.
     var claimants: Set<String> = []
@@ -159,7 +159,7 @@ extension PatientRecords {
         return facts?.members.isEmpty == false ? facts : nil
     }
 
-    /// The Patients that gave up an NHS number, by a change or a deletion, while they were restricted or merged, and the deleted copies.
+    /// The Patients that gave up an NHS number, by a change or a deletion, while they were restricted or merged, and the deleted ones to which resources refer.
     func formerClaimants(of number: String) throws -> [String] {
         try identityRecord(number).record.claimants.filter { id in
             try patient(id).map { !PatientMentions.numbers(of: $0.tree).contains(number) } ?? true
@@ -175,10 +175,10 @@ extension PatientRecords {
         }
     }
 
-    /// The NHS numbers of a deleted Patient, if it is merged or was a copy. The records that are filed by them stay the person's.
+    /// The NHS numbers of a deleted Patient, if it is merged or resources referred to it. The records that are filed by them stay the person's.
     func numbers(ofDeleted id: String) throws -> Set<String> {
         let record: IdentityRecord = try identityRecord(id).record
-        return try record.isMerged || !record.numbers.isEmpty && followsRegistry()
+        return try record.isMerged || !record.numbers.isEmpty && hasRegisteredPatients()
             ? record.numbers : []
     }
 }

@@ -225,7 +225,12 @@ extension PatientRecords {
         {
             found = [person.current]
         }
-        return found
+        guard found.isEmpty else { return found }
+        // A merged Patient's token stands for the survivor.
+        let deleted: [PatientIdentity] = try deletedLocalPatients(holding: number).map {
+            try identity(ofPatient: $0) ?? PatientIdentity([.init(id: $0, facts: JSONObject())])
+        }
+        return Set(deleted.filter { !$0.isInvalidated }.map(\.current))
     }
 
     /// The Patients whose `replaced-by` links lead to the id, which need not exist.

@@ -46,7 +46,7 @@ extension PatientRecords {
             holders = Set(deleted).union(isID ? [number] : [])
         }
         if let live = registered ?? claimants.first, holders.contains(live.key.id), isID,
-            try followsRegistry()
+            try hasRegisteredPatients()
         {
             holders.formUnion(try deletedHolders(of: number, like: live.tree))
         }

@@ -27,6 +27,16 @@ extension PatientRecords {
         return found
     }
 
+    /// Whether the base is the registry's own, or follows it.
+    func hasRegisteredPatients() throws -> Bool { try view.registry == nil || followsRegistry() }
+
+    /// In the registry's own base: the deleted Patients with another id that still hold the NHS number.
+    func deletedLocalPatients(holding number: String) throws -> Set<String> {
+        guard view.registry == nil, NHSNumber.isValid(number) else { return [] }
+        let deleted: [String] = try formerClaimants(of: number).filter { try patient($0) == nil }
+        return try deleted.isEmpty ? [] : holders(of: number).intersection(deleted)
+    }
+
     /// Whether `Patient/ID` names the registry's Patient, because the id is an NHS number and no Patient here has that id.
     package func isBareNumber(_ id: String) throws -> Bool {
         try NHSNumber.isValid(id) && followsRegistry() && patient(id) == nil

@@ -225,6 +225,34 @@ private struct Site {
     }
 
     @Test(arguments: counts)
+    func aNumberFindsTheRecordsOfADeletedPatientWithALocalID(partitions: Int?) async throws {
+        try await Site.run(partitions) { site in
+            func patient(_ id: String, _ family: String) -> String {
+                "Patient/\(id) \(identifier(other)),'name':[{'family':'\(family)'}],'birthDate':'1980-01-01'"
+            }
+            let query = "AllergyIntolerance?patient.identifier=\(system)|\(other)"
+            try await site.admin.store(
+                """
+                \(patient("ada", "Ash"))
+                AllergyIntolerance/a 'patient':{'reference':'Patient/ada'}
+                AllergyIntolerance/b 'patient':{\(identifier(other).filter { $0 != "[" && $0 != "]" })}
+                """)
+            try await site.remove("ada", by: .delete)
+            let login = site.admin.with("patient/*.rs", patient: other, actor: TestGatekeeper.login)
+            for (client, query) in [
+                (site.nurse, query), (site.nurse, "AllergyIntolerance?patient=ada"),
+                (login, "AllergyIntolerance"),
+            ] {
+                #expect(try await client.ids(query).split(separator: " ").sorted() == ["a", "b"])
+            }
+            for (family, expected) in [("Ash", "a"), ("Birch", "")] {
+                try await site.admin.store(patient(other, family))
+                #expect(try await site.nurse.ids("\(query)&_id=a") == expected)
+            }
+        }
+    }
+
+    @Test(arguments: counts)
     func aReverseChainFollowsADeletedPatientsNumberToACopy(partitions: Int?) async throws {
         try await Site.run(partitions) { site in
             let details = "'name':[{'family':'Ash'}],'birthDate':'1970-01-01'"
