@@ -15,6 +15,7 @@ package struct IdentityChanges {
         case put(JSONObject)
         /// The Patient also leaves its NHS numbers, if resources refer to its id.
         case deletion
+        /// It removes the numbers that a deletion has left, if nothing refers to the id any more.
         case erasure
         case revertedCreation
         /// The record as it would be without excluded writes. A Patient that exists still speaks for itself.
@@ -80,7 +81,8 @@ package struct IdentityChanges {
             for number in try record(id).numbers where try !counts(id, for: number) {
                 try edit(number) { $0.claimants.remove(id) }
             }
-            guard case .deletion = change, let tree else { return }
+            guard case .deletion = change else { return try releaseNumbers(of: id) }
+            guard let tree else { return }
             let records: PatientRecords = view.patientRecords
             let held: Set<String> = try PatientRecords.presentNumbers(besideIDOf: tree).filter {
                 try records.hasRegisteredPatients() && counts(id, for: $0)
@@ -176,6 +178,14 @@ package struct IdentityChanges {
             try edit(id) { $0.numbers.insert(number) }
             try edit(number) { $0.claimants.insert(id) }
         }
+    }
+
+    private mutating func releaseNumbers(of id: String) throws {
+        let left: IdentityRecord = try record(id)
+        guard !left.numbers.isEmpty, left.facts?["meta"] == nil, !left.isMerged,
+            try !view.patientRecords.mayHaveReferrers(SearchView.patientKey(id))
+        else { return }
+        try set(id, facts: left.facts, numbers: [])
     }
 
     /// False if the Patient has another person's number in error, so that its restriction is not the number's.

@@ -252,6 +252,34 @@ private struct Site {
         }
     }
 
+    @Test(arguments: counts, ["unused", "referred to", "restricted"])
+    func anErasureKeepsANumberOnlyWhileItServes(partitions: Int?, state: String) async throws {
+        try await Site.run(partitions) { site in
+            func isLinked() throws -> [Bool] {
+                try [("ada", other), (other, "ada")].map { name, target in
+                    String(decoding: try site.record(name)?.value ?? [], as: UTF8.self).contains(
+                        target)
+                }
+            }
+            try await site.admin.store(
+                """
+                Patient/ada \(identifier(other))\(state == "restricted" ? "," + label("R") : "")
+                AllergyIntolerance/a 'patient':{'reference':'Patient/ada'}
+                """)
+            try await site.remove("ada", by: .delete)
+            #expect(try isLinked() == [true, true])
+            if state != "referred to" {
+                try await site.admin.expect("204 DELETE AllergyIntolerance/a")
+            }
+            try await site.remove("ada", by: .expunge)
+            #expect(try isLinked() == [state != "unused", state != "unused"])
+            // The request can be repeated once the records are gone.
+            try await site.admin.expect("204 DELETE AllergyIntolerance/a")
+            _ = try? await site.db.expunge("Patient", "ada")
+            #expect(try isLinked() == [state == "restricted", state == "restricted"])
+        }
+    }
+
     @Test(arguments: counts)
     func aReverseChainFollowsADeletedPatientsNumberToACopy(partitions: Int?) async throws {
         try await Site.run(partitions) { site in
