@@ -95,10 +95,48 @@ import Testing
                 """
                 201 PUT SearchParameter/s {'resourceType':'SearchParameter','id':'s','status':'draft'}
                 422 \(uncoded)
-                204 DELETE StructureDefinition/coded
-                422 \(put("a", code))
                 204 DELETE ImplementationGuide/g
                 201 \(uncoded)
+                """)
+        }
+    }
+
+    @Test(arguments: [nil, 3]) func aRequiredProfileCannotBeRemoved(partitions: Int?) async throws {
+        func derived(_ id: String) -> String {
+            Self.profile.replacing("/coded", with: "/\(id)").replacing(
+                Self.url, with: "urn:test:derived"
+            )
+            .replacing("http://hl7.org/fhir/StructureDefinition/AllergyIntolerance", with: Self.url)
+        }
+        func patch(_ name: String, _ value: String) -> String {
+            "PATCH StructureDefinition/child [{'op':'replace','path':'/\(name)','value':'\(value)'}]"
+        }
+        let (first, second) = (derived("child"), derived("twin"))
+        let (moved, orphaned) = (
+            patch("url", "urn:test:other"), patch("baseDefinition", "urn:test:derived")
+        )
+        let retired = patch("status", "retired")
+        try await withBase(partitions) { admin, _ in
+            try await admin.store(first)
+            try await admin.expect(
+                """
+                201 \(guide(Self.required.replacing(Self.url, with: "urn:test:derived")))
+                409 DELETE StructureDefinition/child
+                409 POST StructureDefinition/child/$expunge
+                409 \(moved)
+                409 \(orphaned)
+                409 DELETE StructureDefinition/coded
+                200 \(retired)
+                201 \(put("a", code))
+                422 \(put("b"))
+                """)
+            try await admin.store(second)
+            try await admin.expect(
+                """
+                204 DELETE StructureDefinition/child
+                409 DELETE StructureDefinition/twin
+                200 POST / \(bundleText("transaction", "DELETE ImplementationGuide/g", "DELETE StructureDefinition/twin"))
+                201 \(put("b"))
                 """)
         }
     }

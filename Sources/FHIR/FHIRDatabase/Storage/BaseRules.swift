@@ -90,6 +90,11 @@ package struct BaseRules: Equatable, Sendable {
 }
 
 extension WriteSet {
+    var changesProfiles: Bool {
+        resources.contains { $0.type == "StructureDefinition" }
+            || deletions.contains { $0.starts(with: "StructureDefinition/".utf8) }
+    }
+
     var changesGuides: Bool {
         resources.contains { $0.type == BaseRules.guideType }
             || deletions.contains { $0.starts(with: "ImplementationGuide/".utf8) }

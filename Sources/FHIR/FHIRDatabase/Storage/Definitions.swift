@@ -82,6 +82,8 @@ package struct Definitions: Sendable {
 struct StoredDefinitions: DefinitionSource {
     let view: SearchView
     let loaded: LoadedDefinitions
+    /// They count as applied, so `loaded` must not be shared.
+    var pending: WriteSet?
 
     func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
         if type == "Questionnaire" {
@@ -92,6 +94,17 @@ struct StoredDefinitions: DefinitionSource {
         let stored = try view.asServer(.definitions) {
             try view.partitions?.definitions().canonical(type, url: url, version: version)
                 ?? view.canonical(type, url: url, version: version)
+        }
+        if let pending {
+            let replaced: Set<Bytes> = Set(pending.deletions + pending.resources.map(\.key))
+            let written: [JSONObject] = pending.resources.filter {
+                $0.type == type && $0.tree["url"]?.string == url
+                    && (version == nil || $0.tree["version"]?.string == version)
+            }.map(\.tree)
+            let kept: [JSONObject] = stored.filter { !replaced.contains($0.record.key) }.map(\.tree)
+            return (kept + written).reversed().max {
+                Canonical.isVersion($0["version"]?.string, before: $1["version"]?.string)
+            }.map(JSONValue.object)
         }
         guard let newest = Self.newest(stored) else { return nil }
         loaded.add(newest.record.key)

@@ -26,6 +26,11 @@ extension Database {
         {
             throw FHIRFailure(denial)
         }
+        if type == "StructureDefinition" {
+            try await GuideRule(db: self).keepProfiles(
+                of: withView { try UniqueParameters($0).rules() },
+                through: WriteSet(deletions: [key]))
+        }
         if let audit, audit.admission.auditsWrites || audit.wantsReplaced(key) {
             // One version at a time, since each may be large.
             var before: Revision?

@@ -59,6 +59,34 @@ struct GuideRule: Sendable {
         }
     }
 
+    /// Without its required profile, a type would refuse every write.
+    ///
+    /// - Throws: if the writes remove or break a required profile, or one from which it derives.
+    func keepProfiles(of rules: BaseRules, through writes: WriteSet) async throws(FHIRFailure) {
+        guard writes.changesProfiles, rules.all.contains(where: { $0.profile != nil }) else {
+            return
+        }
+        try await db.asServer(.writeCheck).withView { view in
+            func isUsable(_ rule: BaseRules.Rule, after writes: WriteSet) throws -> Bool {
+                let source = StoredDefinitions(
+                    view: view, loaded: LoadedDefinitions(), pending: writes)
+                do {
+                    return try Profiles(source: source).profile(rule.profile ?? "")?.type.name
+                        == rule.type
+                } catch is ProfileError { return false }
+            }
+            for rule in rules.all {
+                guard let url = rule.profile, try !isUsable(rule, after: writes),
+                    try isUsable(rule, after: WriteSet())
+                else { continue }
+                throw FHIRFailure(
+                    .conflicting, .conflict,
+                    "ImplementationGuide/\(rule.guide) requires the profile \(url) for \(rule.type), which this request would remove or make unusable. Change that guide first"
+                )
+            }
+        }
+    }
+
     /// A rule binds every client of its type. A client that ownership restrains must not be able to end it.
     ///
     /// - Returns: whether the change needs the caller's override.

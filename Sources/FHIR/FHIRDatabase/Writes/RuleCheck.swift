@@ -24,6 +24,7 @@ struct RuleCheck: Sendable {
         guard writes.liftsHoldsOf == nil else { return }
         let changesOwnership: Bool = try GuideRule(db: db).authorize(
             from: rules, to: rules.after(writes))
+        try await GuideRule(db: db).keepProfiles(of: rules.after(writes), through: writes)
         let found: OwnerRule.Verdict = try await OwnerRule(db: db).check(writes, rules)
         if writes.isFromClient, rules != validatedUnder {
             let added = writes.resources.dropFirst(sent.count).filter { $0.type == "Provenance" }

@@ -62,7 +62,9 @@ struct UniquenessRule: Sendable {
         let rules: BaseRules = try known.rules()
         // A stale rule would refuse the write before its compare could fail.
         let needsRules: Bool =
-            writes.changesGuides || !known.isLeased && rules.concern(writes)
+            writes.changesGuides
+            || !known.isLeased
+                && (rules.concern(writes) || !rules.all.isEmpty && writes.changesProfiles)
         guard
             !definitions.isEmpty || !usesCopy || needsRules
                 || known.all.contains(where: { unique in
