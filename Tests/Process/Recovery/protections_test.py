@@ -85,7 +85,7 @@ def test_the_protection_returns(clusters, tool, name):
         for each in ("survivor", "heir"):
             base.store(f"into-{each}", link=link(each))
             base.send("POST", f"Patient/$unmerge?source-patient=Patient/into-{each}&target-patient=Patient/{each}")
-        base.store("forged", link=link("survivor"))
+        base.store("forged", link=link("survivor"), deceasedBoolean=True)
         base.delete("into-survivor", "into-heir", "heir", "forged")
         for each in ("opened", "freed", "unowned"):
             base.unprotect(each)
@@ -102,7 +102,8 @@ def test_the_protection_returns(clusters, tool, name):
         base.lift("cleared")
         base.unprotect("freed")
     del expected["$identity/cleared"]
-    expected |= {"$binary/freed": {"owned": True, "subjects": ["p0"]}, "$binary/unowned": {"owned": False}}
+    expected |= {"$binary/freed": {"owned": True, "subjects": ["p0"]}, "$binary/unowned": {"owned": False},
+                 "$identity/forged": {"patient": {}}}
     wait_archived(scene.team, base.cluster)
     revert = ["backup", "revert", *scene.trust, "--from", start, "--to", end, "--actor", INTRUDER, *endpoints(base.cluster)]
     if tool == "revert":
@@ -117,6 +118,8 @@ def test_the_protection_returns(clusters, tool, name):
         assert base.values() == expected
         assert base.ctl("keyspace", "show", "fhir-gp")["patients"] == "nhs"
         assert base.send("GET", "Patient/returned")["meta"]["security"] == LABEL["security"]
+    with check("a forged death and merge bind no later write"):
+        base.store("forged")
     with check("a second revert leaves what has been lifted since"):
         base.lift("lifted")
         base.unprotect("opened")

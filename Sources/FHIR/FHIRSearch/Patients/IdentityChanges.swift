@@ -134,6 +134,8 @@ package struct IdentityChanges {
             numbers: earlier.numbers.isEmpty && facts?["meta"] != nil
                 ? now.numbers : earlier.numbers)
         try keep(earlier.numbers, of: id)
+        // Without any facts, a lookup or a repair could take those of the Patient's excluded last version.
+        if now.facts != nil { try edit(id) { $0.facts = $0.facts ?? JSONObject() } }
     }
 
     private mutating func set(_ id: String, to patient: JSONObject) throws {
