@@ -24,8 +24,11 @@ struct LinkResolver: Sendable {
         for (number, resource) in writes.resources.enumerated()
         where LocalLinks.mayChange(resource) {
             do throws(FHIRFailure) {
+                var published: [String: String] = [:]
                 var changes = try links.changes(
-                    to: resource, keeping: resource.isEdit ? stored[resource.key] : nil)
+                    to: resource, keeping: resource.isEdit ? stored[resource.key] : nil
+                ) { if let url = publishedURL(of: $0) { published[$0] = url } }
+                changes.references.merge(published) { own, _ in own }
                 if writes.keepsAttachmentURLs { changes.urls = [:] }
                 for (text, local) in changes.conditional {
                     let match = try await match(of: local, &matched, &writes)
@@ -36,6 +39,23 @@ struct LinkResolver: Sendable {
                 throw resource.located(error)
             }
         }
+    }
+
+    /// The national URL for a link to the registry's Patient on this server, which would otherwise name the patient only
+    /// for readers who use the writer's host. nil for any other link, and for one under the configured URL.
+    private func publishedURL(of link: String) -> String? {
+        guard link.utf8.starts(with: "http".utf8),
+            case .absolute(let root, "Patient", let id, _) = ReferenceTarget(link),
+            NHSNumber.isValid(id), db.clusterLevel >= .six
+        else { return nil }
+        let prefix: String = root + "Patient"
+        func isRegistry(beside base: String) -> Bool {
+            db.services.patientURLs(beside: base).contains(prefix)
+        }
+        guard !isRegistry(beside: db.settings.baseURL ?? ""),
+            ([requestBase] + db.otherNames.urls).contains(where: isRegistry)
+        else { return nil }
+        return db.services.patientURLs(beside: "").first.map { $0 + link.dropFirst(prefix.count) }
     }
 
     /// The one resource that a conditional reference matches before the writes. Adds the compare that it is unchanged.

@@ -30,7 +30,12 @@ package final class PatientRecords {
     var dependentsByPatient: [String: Set<Bytes>] = [:]
     var hasURLsByParameter: [Bytes: Bool] = [:]
     var isFollowing: Bool?
-    lazy var registryURLs: [String] = view.registryLink?.patientURLs(beside: base) ?? []
+    /// A token trusts no URL from its request, so without a configured one the members' own URLs count.
+    lazy var registryURLs: [String] = Set(
+        ([base] + (base.isEmpty ? view.otherBases : [])).flatMap {
+            view.registryLink?.patientURLs(beside: $0) ?? []
+        }
+    ).sorted()
     private var newestView: SearchView?
 
     init(_ view: SearchView, base: String) {

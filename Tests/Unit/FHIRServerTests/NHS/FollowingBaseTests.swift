@@ -11,6 +11,7 @@ import Testing
 private let (former, current, stranger) = ("9000000017", "9000000009", "9000000025")
 private let system = "https://fhir.nhs.uk/Id/nhs-number"
 private let national = "https://api.service.nhs.uk/personal-demographics/FHIR/R4/Patient"
+private let member = "https://member.example:8080"
 private let layouts: [ServiceLayout] = [.separate, .partitioned]
 
 /// A base of no service beside PDS, which has three patients.
@@ -26,6 +27,7 @@ private struct Site {
     {
         try await withServices(layout) {
             $0.facades = NHSFacades(isSandbox: true).all()
+            $0.memberOrigins.all = [member]
             $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
         } _: { admin, gatekeeper, bases in
             for number in [former, current, stranger] {
@@ -182,7 +184,7 @@ private func searches(for number: String) -> [String] {
             }
             #expect(
                 try await site.ids("AllergyIntolerance", as: site.login(current))
-                    == ["c0", "c1", "c2", "local"])
+                    == ids + ["local"])
         }
     }
 
@@ -204,10 +206,9 @@ private func searches(for number: String) -> [String] {
             try await site.allergies("f", of: former)
             try await site.allergies("c", of: current)
             try await site.allergies("s", of: stranger)
-            // Without a configured base URL, a token trusts no URL of this server.
             #expect(
                 try await site.ids("AllergyIntolerance", as: site.login(current)) == [
-                    "c0", "c1", "c2",
+                    "c0", "c1", "c2", "c3",
                 ])
             try await site.merge()
             site.gatekeeper.state.withLock { $0.audits = true }
@@ -215,11 +216,11 @@ private func searches(for number: String) -> [String] {
                 for query in ["AllergyIntolerance", "Patient/\(number)/$everything"] {
                     #expect(
                         try await site.ids(query, as: site.login(number))
-                            == ["c0", "c1", "c2", "f0", "f1", "f2"])
+                            == ["c0", "c1", "c2", "c3", "f0", "f1", "f2", "f3"])
                 }
             }
             _ = site.gatekeeper.takeEvents()
-            for id in ["f0", "f1", "f2"] {
+            for id in ["f0", "f1", "f2", "f3"] {
                 try await site.login(current).expect("200 GET \(site.url)AllergyIntolerance/\(id)")
                 #expect(
                     site.gatekeeper.takeEvents() == [
@@ -233,7 +234,7 @@ private func searches(for number: String) -> [String] {
                 404 GET \(site.url)Patient/\(stranger)/$everything
                 """)
             try await site.copy("ada", of: current)
-            #expect(try await site.ids("AllergyIntolerance", as: site.login(current)).count == 6)
+            #expect(try await site.ids("AllergyIntolerance", as: site.login(current)).count == 8)
             try await site.label("REDACTED")
             try await site.login(current).expect("403 GET \(site.url)AllergyIntolerance")
             #expect(
@@ -317,6 +318,38 @@ private func searches(for number: String) -> [String] {
             try await site.admin.expect("204 DELETE \(site.url)Patient/ada")
             try await expect([], "corrected")
             #expect(try await site.ids("AllergyIntolerance?patient=\(stranger)") == ["a"])
+        }
+    }
+
+    @Test(arguments: layouts, [ClusterLevel.five, .six])
+    func aURLOfThisServerCountsForAToken(layout: ServiceLayout, level: ClusterLevel) async throws {
+        try await Site.run(layout) { site in
+            for store in site.bases.stores { store.setClusterLevel(level) }
+            // The request's own host is not a member's, as behind a load balancer.
+            let origins: [String] = level == .six ? [member, FHIRClient.origin] : [member]
+            let paths: [String] = [
+                "fhir/Patient/\(current)", "fhir/Patient/\(current)/_history/1",
+                "personal-demographics/FHIR/R4/Patient/\(current)",
+            ]
+            let urls: [String] = origins.flatMap { origin in paths.map { "\(origin)/\($0)" } }
+            for (index, url) in urls.enumerated() {
+                try await site.store(
+                    "AllergyIntolerance/a\(index)", "'patient':{'reference':'\(url)'}")
+            }
+            try await site.store(
+                "AllergyIntolerance/foreign",
+                "'patient':{'reference':'https://other.example/\(paths[0])'}")
+            let ids: [String] = urls.indices.map { "a\($0)" }
+            #expect(try await site.ids("AllergyIntolerance", as: site.login(current)) == ids)
+            #expect(try await site.ids("AllergyIntolerance", as: site.login(stranger)) == [])
+            try await site.login(current).expect("200 GET \(site.url)AllergyIntolerance/a2")
+            let stored = try await site.nurse.get(site.url + "AllergyIntolerance/a1").body
+            #expect(
+                stored["patient"]?["reference"]?.string
+                    == (level == .six ? "\(national)/\(current)/_history/1" : urls[1]))
+            for query in level == .six ? searches(for: current) : [] {
+                #expect(try await site.ids(query) == ids, "\(query)")
+            }
         }
     }
 
