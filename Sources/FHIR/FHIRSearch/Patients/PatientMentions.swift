@@ -22,15 +22,14 @@ package struct PatientMentions: Sendable {
         Set((patient["identifier"]?.array ?? []).compactMap(value))
     }
 
-    /// The NHS number that stands for the target of a Reference which has no relative or contained target.
+    /// The NHS number that stands for the target of a Reference which has no relative target. A contained Patient
+    /// is only a copy of the person that the number names.
     static func number(ofReference element: JSONValue) -> String? {
         guard let number = element["identifier"].flatMap(value),
             element["type"]?.string ?? "Patient" == "Patient"
         else { return nil }
-        switch element["reference"]?.string.map(ReferenceTarget.init) {
-        case .relative?, .contained?: return nil
-        default: return number
-        }
+        if case .relative? = element["reference"]?.string.map(ReferenceTarget.init) { return nil }
+        return number
     }
 
     private static func value(_ identifier: JSONValue) -> String? {

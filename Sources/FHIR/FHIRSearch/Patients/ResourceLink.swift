@@ -42,7 +42,9 @@ struct ResourceLink {
             $0.isURL || $0.text.utf8.starts(with: "http".utf8)
         }
         var keys = parse(links).map { $0.target.key }
+        // A Binary contains nothing, and the index has no term for such a context.
         if resource["resourceType"] == "Binary",
+            resource["securityContext"]?["reference"]?.string?.hasPrefix("#") != true,
             let number = resource["securityContext"].flatMap(PatientMentions.number(ofReference:))
         {
             keys.append(LocalReference(type: "Patient", id: number).key)

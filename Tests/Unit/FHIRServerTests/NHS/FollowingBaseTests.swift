@@ -353,6 +353,29 @@ private func searches(for number: String) -> [String] {
         }
     }
 
+    @Test(arguments: layouts) func aNumberBesideAContainedPatientCounts(layout: ServiceLayout)
+        async throws
+    {
+        try await Site.run(layout) { site in
+            try await site.store(
+                "AllergyIntolerance/a",
+                "'patient':{'reference':'#p','identifier':{'system':'\(system)','value':'\(current)'}},'contained':[{'resourceType':'Patient','id':'p','address':[{'city':'York'}]}]"
+            )
+            for query in searches(for: current) {
+                #expect(try await site.ids(query) == ["a"], "\(query)")
+            }
+            #expect(try await site.ids("AllergyIntolerance", as: site.login(current)) == ["a"])
+            #expect(try await site.ids("AllergyIntolerance?patient.address-city=York") == ["a"])
+            try await site.label("R")
+            #expect(try await site.ids("AllergyIntolerance?patient.address-city=York") == [])
+            site.gatekeeper.state.withLock { $0.audits = true }
+            let shown = try await site.nurse.get(site.url + "AllergyIntolerance/a").body
+            #expect(shown["contained"] == [["resourceType": "Patient", "id": "p"]])
+            #expect(
+                site.gatekeeper.takeEvents() == ["read read 200 AllergyIntolerance/a @\(current)"])
+        }
+    }
+
     @Test(arguments: layouts) func notificationsFollowAMerge(layout: ServiceLayout) async throws {
         try await Site.run(layout) { site in
             try await site.store(
