@@ -167,8 +167,13 @@ struct BinaryRule: Sendable {
             for linker in [change.old, change.new?.filing].compactMap(\.self) where !linker.isKeeper
             {
                 var given = BinaryProtection(from: linker, services: db.services.owners)
-                given.label = change.label
                 let links: [ResourceURL] = linker.binaryLinks
+                for same in try view.patientRecords.linkedPeople(
+                    of: links.isEmpty ? [] : [linker.tree], written: written)
+                {
+                    given.formUnion(BinaryProtection(from: same, services: []))
+                }
+                given.label = change.label
                 try view.prefetch(links.map(\.key), withLastVersions: true)
                 for link in links {
                     let isNew: Bool = !writes.isRevert && !old.contains { $0.id == link.id }

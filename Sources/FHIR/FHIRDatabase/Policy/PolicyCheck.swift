@@ -142,10 +142,16 @@ struct PolicyCheck: Sendable {
                 Filing(try $0.resource(in: view).tree)
             }
         }
-        let numbers = Set(versions.flatMap(\.people).flatMap(PatientMentions.numbers)).union(
+        var described: [JSONObject] = versions.flatMap(\.people)
+        let linked: [Filing] = try view.patientRecords.linkedPeople(of: described)
+        versions += linked
+        described += linked.flatMap(\.people)
+        let numbers = Set(described.flatMap(PatientMentions.numbers)).union(
             isPatient ? [] : versions.flatMap(\.mentions.numbers))
         var labels = people.map { Demographics.Confidentiality(restrictionOf: $0) }
         if Filing.personTypes.contains(filing.type) { labels.append(facts.label) }
+        // A count by name heeds only a Patient's `V`, so another's label hides no name.
+        labels += linked.map { min($0.label, .restricted) }
         // An invalidation may have replaced the label `R`. That holds in a restored copy of the registry's base too.
         if isPatient, NHSNumber.isValid(filing.id),
             Demographics.Confidentiality(latest?.tree ?? filing.tree) == .invalidated

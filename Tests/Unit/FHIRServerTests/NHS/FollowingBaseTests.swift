@@ -376,6 +376,46 @@ private func searches(for number: String) -> [String] {
         }
     }
 
+    @Test(arguments: layouts) func aPersonIsRedactedWithTheRelativeThatItIs(layout: ServiceLayout)
+        async throws
+    {
+        try await Site.run(layout) { site in
+            for (id, number) in [("mum", current), ("aunt", stranger)] {
+                try await site.store(
+                    "RelatedPerson/\(id)", "'patient':{'reference':'Patient/\(number)'}")
+            }
+            try await site.store("Binary/photo", "'contentType':'image/png','data':'AAAA'")
+            let links: [(id: String, targets: [String], more: String)] = [
+                ("near", ["RelatedPerson/mum", "Person/far"], ",'photo':{'url':'Binary/photo'}"),
+                ("far", ["Person/near"], ""), ("open", ["RelatedPerson/aunt"], ""),
+            ]
+            for (id, targets, more) in links {
+                let list: String = targets.map { "{'target':{'reference':'\($0)'}}" }.joined(
+                    separator: ",")
+                try await site.store(
+                    "Person/\(id)", "'address':[{'city':'York'}],'link':[\(list)]\(more)")
+            }
+            #expect(try await site.ids("Person?address-city=York") == ["far", "near", "open"])
+            try await site.nurse.expect("200 GET \(site.url)Binary/photo")
+            try await site.label("R")
+            let included: String = "RelatedPerson?patient=\(current)&_revinclude=Person:link"
+            #expect(try await site.ids(included) == ["+near", "mum"])
+            for isDeleted in [false, true] {
+                if isDeleted {
+                    try await site.admin.expect("204 DELETE \(site.url)RelatedPerson/mum")
+                }
+                #expect(try await site.ids("Person?address-city=York") == ["open"])
+                for path in [included, "Person/near", "Person/far", "Person/near/_history"] {
+                    let reply = try await site.nurse.get(site.url + path)
+                    #expect(reply.status == 200)
+                    #expect(
+                        !String(decoding: reply.text, as: UTF8.self).contains("York"), "\(path)")
+                }
+                try await site.nurse.expect("403 GET \(site.url)Binary/photo")
+            }
+        }
+    }
+
     @Test(arguments: layouts) func notificationsFollowAMerge(layout: ServiceLayout) async throws {
         try await Site.run(layout) { site in
             try await site.store(
