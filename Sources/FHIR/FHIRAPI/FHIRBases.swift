@@ -1,3 +1,4 @@
+import AccessModel
 import Routing
 import Telemetry
 import AccessControl
@@ -165,6 +166,10 @@ package final class FHIRBases: FHIRBaseDirectory {
         }
         var found = Spine_V1_FindPatientsResponse()
         found.followsMerges = true
+        if request.id.isEmpty, person.isUnrelated {
+            found.warnings = [AuditSubject.unrelatedWarning]
+            return found
+        }
         let isUnheld: Bool = request.id.isEmpty && person.isUnheld
         found.patients = (isUnheld ? [] : person.ids.union(person.numbers)).map { id in
             var patient = Spine_V1_FoundPatient()

@@ -10,8 +10,14 @@ package struct AuditSubject: Sendable {
     package static let unheldWarning =
         "no Patient has this NHS number now. If one had it, and was deleted or changed without an audit entry that names the number, search by that Patient's id"
 
-    /// Ids and NHS numbers that count in every base.
+    /// Among the warnings of a lookup, after a base's name, it stands for `unrelated`.
+    package static let unrelatedWarning =
+        "its patients are not the NHS's, so an id there is no NHS number"
+
+    /// Ids and NHS numbers that count in every base but the `unrelated` ones.
     package var everywhere: Set<String>
+    /// The bases whose patients are not the NHS's, and in which an id may equal the NHS number by chance.
+    package var unrelated: Set<KeyspaceID> = []
     /// Otherwise an id means something only within its base.
     package var ids: [KeyspaceID: Set<String>] = [:]
     /// Patients that had one of the person's NHS numbers until a time. Later they may stand for somebody else.
@@ -32,7 +38,9 @@ package struct AuditSubject: Sendable {
         everywhere.union(ids.values.joined()).union(formerIDs.values.flatMap(\.keys))
     }
 
-    package func ids(in base: KeyspaceID) -> Set<String> { everywhere.union(ids[base.whole] ?? []) }
+    package func ids(in base: KeyspaceID) -> Set<String> {
+        (unrelated.contains(base.whole) ? [] : everywhere).union(ids[base.whole] ?? [])
+    }
 
     /// At the entry's time.
     package func ids(for entry: AuditEntry) -> Set<String> {

@@ -15,7 +15,15 @@ extension AuditSubject {
             keys[base, default: []].insert(Bytes(parts[1].utf8))
         }
         failures += found.failures
-        warnings += found.warnings.filter { $0 != Self.unheldWarning }
+        for warning in found.warnings where warning != Self.unheldWarning {
+            if warning.hasSuffix(Self.unrelatedWarning),
+                let base = KeyspaceID(name: String(warning.prefix { $0 != ":" }))
+            {
+                unrelated.insert(base)
+            } else {
+                warnings.append(warning)
+            }
+        }
         isUnheld = found.warnings.contains(Self.unheldWarning)
         if found.restoredMicroseconds > 0 {
             restored = UTCTime(microseconds: found.restoredMicroseconds)

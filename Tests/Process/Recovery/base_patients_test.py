@@ -59,6 +59,25 @@ def test_a_base_says_whose_patients_it_has(site):
         assert state(cluster, "fhir-vet") == ("nhs", True)
 
 
+def test_an_audit_report_leaves_out_another_subject_with_her_number_as_its_id(site):
+    cluster = merged(site)
+    create(cluster, "fhir-gp")
+    for base, words in (("fhir-vet", []), ("fhir-zoo", ["--partitions", 2])):
+        create(cluster, base, *words, "--patients", "other")
+        put(cluster, base, {"resourceType": "Patient", "id": FORMER})
+
+    def bases(*words):
+        return {row["keyspace"] for row in cluster.json("audit", "search", "--kind", "write", *words)}
+
+    for base in ("fhir-gp", "fhir-vet", "fhir-zoo"):
+        eventually("the entries", lambda base=base: bases("--patient", FORMER, "--keyspace", base) == {base})
+    assert [bases("--patient", number) for number in (FORMER, CURRENT)] == [{"fhir", "fhir-gp"}] * 2
+    with check("a Patient that has the number as an identifier is hers"):
+        put(cluster, "fhir-vet", {"resourceType": "Patient", "id": "ada", "identifier": [{"system": "https://fhir.nhs.uk/Id/nhs-number", "value": CURRENT}]})
+        eventually("the entry", lambda: bases("--patient", CURRENT) == {"fhir", "fhir-gp", "fhir-vet"})
+        assert bases("--patient", CURRENT, "--record", "AllergyIntolerance/nuts") == {"fhir-gp"}
+
+
 @pytest.mark.full
 def test_each_copy_of_a_base_says_the_same(site):
     cluster, point, other = merged(site), site.path("point"), ("other", False)

@@ -19,6 +19,8 @@ package struct AuditedPerson: Sendable {
     package var isDisputed = false
     /// The name is an NHS number that leads to no Patient and no other number.
     package var isUnheld = false
+    /// The name is an NHS number, the base's patients are not the NHS's, and none has it as an identifier.
+    package var isUnrelated = false
     package var keys: Set<Bytes> = []
     /// Why the lists may be incomplete.
     package var failure: String?
@@ -65,7 +67,14 @@ extension PatientRecords {
         if followingMerges { person.ids = try linked(to: person.ids) }
         person.numbers.formUnion(
             try person.ids.flatMap(numbers(of:)).filter { NHSNumber.isValid($0) })
+        let isFollowed: Bool = try view.registryLink?.isFollowed(in: view) ?? true
+        if !isFollowed {
+            // An id is no NHS number here.
+            person.numbers.formIntersection(
+                try person.ids.compactMap(patient).flatMap { PatientMentions.numbers(of: $0.tree) })
+        }
         if case .number(let number) = name {
+            person.isUnrelated = !isFollowed && !person.numbers.contains(number)
             person.isDisputed = try patients(withIdentifier: "\(NHSNumber.system)|\(number)")
                 .contains { !person.ids.contains($0.key.id) }
             person.isUnheld =

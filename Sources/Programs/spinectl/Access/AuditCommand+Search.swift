@@ -250,13 +250,17 @@ extension AuditCommand {
         }
 
         /// Looks `--patient` up in the FHIR bases, for the person's other ids and NHS numbers.
-        private func subject(in base: KeyspaceID?, withKeys: Bool) async throws -> AuditSubject? {
+        ///
+        /// - Parameter asID: even if it has the form of an NHS number.
+        private func subject(in base: KeyspaceID?, withKeys: Bool, asID: Bool = false) async throws
+            -> AuditSubject?
+        {
             guard let given = patient.map({ String($0.trimmingPrefix("Patient/")) }) else {
                 return nil
             }
             guard !given.isEmpty else { return AuditSubject() }
             let number: String = given.filter { !$0.isWhitespace && $0 != "-" }
-            let isNumber = NHSNumber.isValid(number)
+            let isNumber: Bool = !asID && NHSNumber.isValid(number)
             // With hyphens it may be an id as well.
             var subject = AuditSubject(everywhere: isNumber ? [given, number] : [given])
             let advice = "also search by each id and NHS number that the patient has had"
@@ -277,6 +281,12 @@ extension AuditCommand {
                 try await $0.findPatients(request)
             }
             subject.add(found)
+            if let base, subject.unrelated.contains(base.whole) {
+                if isNumber {
+                    return try await self.subject(in: base, withKeys: withKeys, asID: true)
+                }
+                subject.unrelated = []
+            }
             subject.everywhere.formUnion(found.nhsNumbers)
             return subject
         }

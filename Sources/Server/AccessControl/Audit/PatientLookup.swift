@@ -33,9 +33,10 @@ struct PatientLookup {
             asked.insert(number)
             (byNumber.id, byNumber.nhsNumber) = ("", number)
             for base in bases {
+                let found = await find(byNumber, in: base)
+                if found?.warnings.contains(AuditSubject.unrelatedWarning) == true { continue }
                 // Entries have the number itself, so some are found even if the base does not respond.
                 patients.insert(.with { ($0.base, $0.id) = (base.name, number) })
-                let found = await find(byNumber, in: base)
                 numbers.formUnion(found?.nhsNumbers ?? [])
                 isHeld = isHeld || found?.patients.isEmpty != true
             }
