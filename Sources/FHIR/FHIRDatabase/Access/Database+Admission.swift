@@ -115,10 +115,11 @@ extension Database {
         numbered number: String, _ request: FHIRAdmissionRequest, _ admission: FHIRAdmission,
         _ gatekeeper: any FHIRGatekeeper
     ) async -> Result<String, FHIRFailure> {
-        let ids: Set<String>
+        let (ids, isInvalidated): (Set<String>, Bool)
         do {
-            ids = try await acting(for: .server(.patientLookup)).withView {
-                try $0.patientRecords.patients(ofToken: number)
+            (ids, isInvalidated) = try await acting(for: .server(.patientLookup)).withView {
+                let ids: Set<String> = try $0.patientRecords.patients(ofToken: number)
+                return (ids, try ids.isEmpty && $0.patientRecords.isInvalidated(number))
             }
         } catch { return .failure(error) }
         if ids.count == 1, let id = ids.first { return .success(id) }
@@ -130,9 +131,11 @@ extension Database {
         return .failure(
             FHIRFailure(
                 .denied, .forbidden,
-                ids.isEmpty
-                    ? "No Patient in this base has the token's NHS number as its only current one"
-                    : "Several Patients in this base have the token's NHS number, so its record is withheld until they are merged"
+                isInvalidated
+                    ? "The token's NHS number has been invalidated, so the records under it may be another person's and are withheld. Sign in with the current number"
+                    : ids.isEmpty
+                        ? "No Patient in this base has the token's NHS number as its only current one"
+                        : "Several Patients in this base have the token's NHS number, so its record is withheld until they are merged"
             ))
     }
 }

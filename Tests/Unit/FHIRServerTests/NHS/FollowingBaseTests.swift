@@ -236,7 +236,9 @@ private func searches(for number: String) -> [String] {
             try await site.copy("ada", of: current)
             #expect(try await site.ids("AllergyIntolerance", as: site.login(current)).count == 8)
             try await site.label("REDACTED")
-            try await site.login(current).expect("403 GET \(site.url)AllergyIntolerance")
+            let refused = try await site.login(current).get(site.url + "AllergyIntolerance")
+            #expect(refused.status == 403)
+            #expect("\(refused.issue)".contains("NHS number has been invalidated"))
             #expect(
                 try await site.nurse.get(site.url + "AllergyIntolerance/c2").body.marks == [
                     "invalidation"
