@@ -418,6 +418,24 @@ private func searches(for number: String) -> [String] {
         }
     }
 
+    @Test(arguments: layouts) func aUserMayStillWriteUnderAFormerNumber(layout: ServiceLayout)
+        async throws
+    {
+        try await Site.run(layout) { site in
+            try await site.merge()
+            let path: String = "AllergyIntolerance/late"
+            let body: String =
+                "{'resourceType':'AllergyIntolerance','id':'late','patient':{'reference':'Patient/\(former)'}}"
+            try await site.admin.with("user/*.cruds").expect(
+                "403 PUT \(path) \(body)\n201 PUT \(site.url)\(path) \(body)")
+            for query in searches(for: current) {
+                #expect(try await site.ids(query) == ["late"], "\(query)")
+            }
+            try await site.merge("unmerge")
+            #expect(try await site.nurse.get(site.url + path).body.marks.contains("merge-write"))
+        }
+    }
+
     @Test(arguments: layouts) func notificationsFollowAMerge(layout: ServiceLayout) async throws {
         try await Site.run(layout) { site in
             try await site.store(
