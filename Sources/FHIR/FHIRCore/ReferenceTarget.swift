@@ -102,7 +102,7 @@ package enum ReferenceTarget: Equatable, Sendable {
     }
 }
 
-/// The resource that a link leads to, whatever its fragment, query, canonical version, operation or scheme.
+/// The resource that a link leads to, whatever its encoding, fragment, query, canonical version, operation or scheme.
 ///
 /// Access control and the audit log use it, because there a missed link is worse than a false one.
 package struct ResourceURL: Hashable, Sendable {
@@ -118,21 +118,96 @@ package struct ResourceURL: Hashable, Sendable {
     }
 
     private init?(_ bytes: UTF8Bytes) {
-        let slash: UInt8 = UInt8(ascii: "/")
-        var path: Slice<UTF8Bytes> = bytes.prefix {
+        let path: Slice<UTF8Bytes> = bytes.prefix {
             $0 != UInt8(ascii: "#") && $0 != UInt8(ascii: "?") && $0 != UInt8(ascii: "|")
         }
-        guard let last: Int = path.lastIndex(of: slash) else { return nil }
-        if last + 1 == path.endIndex || path[last + 1] == UInt8(ascii: "$") { path = path[..<last] }
-        guard let tail = ReferenceTarget.tail(of: UTF8Bytes(rebasing: path)) else { return nil }
+        let plain: ResourceURL? = Self(path: UTF8Bytes(rebasing: path))
+        if let plain, plain.id.utf8.first != UInt8(ascii: ".") {
+            self = plain
+            return
+        }
+        guard path.contains(where: { "/%\\".utf8.contains($0) }),
+            let url: ResourceURL = Self.normalized(path).withUnsafeBufferPointer(Self.init(path:))
+                ?? plain
+        else { return nil }
+        self = url
+    }
+
+    private init?(path bytes: UTF8Bytes) {
+        guard let last: Int = bytes.lastIndex(of: UInt8(ascii: "/")) else { return nil }
+        let suffix: Slice<UTF8Bytes> = bytes[(last + 1)...]
+        let hasSuffix: Bool =
+            suffix.isEmpty || suffix.first == UInt8(ascii: "$")
+            || suffix.elementsEqual("_history".utf8)
+        let path: UTF8Bytes = hasSuffix ? UTF8Bytes(rebasing: bytes[..<last]) : bytes
+        guard let tail = ReferenceTarget.tail(of: path) else { return nil }
         base = tail.start == 0 ? nil : ReferenceTarget.string(bytes[..<(tail.start - 1)])
         (type, id, version) = (tail.type, tail.id, tail.version)
     }
 
+    /// The URL as the router may get it from a client or proxy: decoded once, and without white space, backslashes, dot
+    /// segments or repeated slashes (RFC 3986, section 6.2.2; WHATWG URL, "URL parsing").
+    private static func normalized(_ text: some Sequence<UInt8>) -> [UInt8] {
+        let slash: UInt8 = UInt8(ascii: "/")
+        var rest: ArraySlice<UInt8> = text.filter { !"\t\n\r".utf8.contains($0) }.drop {
+            $0 <= 0x20
+        }
+        while let last: UInt8 = rest.last, last <= 0x20 { rest.removeLast() }
+        var decoded: [UInt8] = []
+        while var byte: UInt8 = rest.popFirst() {
+            if byte == UInt8(ascii: "%"), rest.count >= 2,
+                let value = UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16)
+            {
+                (byte, rest) = (value, rest.dropFirst(2))
+            }
+            decoded.append(byte == UInt8(ascii: "\\") ? slash : byte)
+        }
+        let start: Int = pathStart(in: decoded)
+        var segments: [ArraySlice<UInt8>] = []
+        for segment in decoded[start...].split(separator: slash)
+        where !segment.elementsEqual(".".utf8) {
+            if segment.elementsEqual("..".utf8) {
+                _ = segments.popLast()
+            } else {
+                segments.append(segment)
+            }
+        }
+        let origin: [UInt8] = start == 0 ? [] : Array(decoded[..<start]) + [slash]
+        return origin + Array(segments.joined(separator: [slash]))
+    }
+
+    /// The offset after the scheme and host; 0 if there is no host.
+    private static func pathStart(in url: [UInt8]) -> Int {
+        let slash: UInt8 = UInt8(ascii: "/")
+        guard let first: Int = url.firstIndex(of: slash), url[first...].starts(with: "//".utf8),
+            first == 0 || url[first - 1] == UInt8(ascii: ":")
+        else { return 0 }
+        return url[(first + 2)...].firstIndex(of: slash) ?? url.count
+    }
+
+    /// The host is in lower case and without a default port. It is empty if the URL has none.
+    private static func location(of base: String) -> (host: String, path: [UInt8]) {
+        let url: [UInt8] = normalized(base.utf8)
+        let start: Int = pathStart(in: url)
+        let origin: String = String(decoding: url[..<start], as: UTF8.self).lowercased()
+        var host: Substring = origin.drop { $0 != "/" }
+        for port in [":80", ":443"] where host.hasSuffix(port) { host.removeLast(port.count) }
+        return (String(host), Array(url[start...].drop { $0 == UInt8(ascii: "/") }))
+    }
+
     package var key: [UInt8] { Array("\(type)/\(id)".utf8) }
 
-    /// - Parameter bases: the URLs of one base, which include its former ones.
-    package func isLocal(to bases: [String]) -> Bool { base.map(bases.contains) ?? true }
+    /// The scheme is ignored, because a pointer may name this base under a proxy's.
+    ///
+    /// - Parameter bases: the URLs or paths of one base, which include its former ones.
+    package func isLocal(to bases: [String]) -> Bool {
+        guard let base, !bases.contains(base) else { return true }
+        let own: (host: String, path: [UInt8]) = Self.location(of: base)
+        return own.host.isEmpty && own.path.isEmpty
+            || bases.map(Self.location).contains {
+                $0.path == own.path && (own.host.isEmpty || $0.host == own.host)
+            }
+    }
 }
 
 private typealias UTF8Bytes = UnsafeBufferPointer<UInt8>

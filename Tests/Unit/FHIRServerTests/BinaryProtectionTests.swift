@@ -88,6 +88,35 @@ import Testing
         }
     }
 
+    @Test(arguments: [nil, 4], [Stage.levelFive, .migrated])
+    func everySpellingOfALinkGivesTheLabel(partitions: Int?, stage: Stage) async throws {
+        let urls: [String] = [
+            "Binary/%62@", "%42inary/b@", "Bin%61ry/b@", "Binary%2Fb@", "Binary//b@", "Binary/./b@",
+            "Binary/x/../b@", "Binary/b@/x/%2e%2E", "Binary/b@/.", "Binary/b@/_history",
+            "Binary/b@/%5Fhistory/1", "Binary/b@/%24meta/", "HTTP://LOCALHOST/fhir/Binary/%62@",
+            "Binary/b@#" + String(repeating: "a", count: 17_000),
+        ]
+        let linkers: [String] =
+            urls.map { "DocumentReference/l@ \(Self.content($0))" } + [
+                #"Task/l@ 'text':{'div':'<div><img src=\'&#66;inary/&#x62;@\'/></div>'}"#,
+                #"Task/l@ 'text':{'div':'<div><img src=\' Binary\\b@ \'/></div>'}"#,
+            ]
+        try await withLetters([], partitions, stage) { admin, gatekeeper in
+            let user: FHIRClient = admin.with("user/*.rs")
+            for (number, linker) in linkers.enumerated() {
+                // Without the policy no keeper is written, so the migration has to find the link.
+                gatekeeper.state.withLock { $0.policy = .off }
+                try await admin.store("Binary/b\(number) \(Self.filed)")
+                try await admin.store(
+                    "\(linker.replacing("@", with: "\(number)")),\(Self.restricted)")
+            }
+            gatekeeper.state.withLock { $0.policy = .enforced }
+            admin.setLevel(.six)
+            #expect(try await admin.migrateBinaries() == (stage == .levelFive))
+            #expect(try await user.ids("Binary") == "")
+        }
+    }
+
     @Test(arguments: [nil, 4]) func beforeTheMigrationOneLabelAmongManyLinksCounts(partitions: Int?)
         async throws
     {

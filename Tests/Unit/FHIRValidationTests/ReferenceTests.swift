@@ -155,6 +155,19 @@ private let urn = "urn:uuid:c757873d-ec9a-4326-a141-556f43239520"
         }
     }
 
+    @Test func aLinkIsLocalHoweverItsBaseIsSpelt() {
+        let local: [String] = [
+            "", "/", "./", "../", "/r4/", "../r4/", "/%724/", "//a/r4/", "HTTPS://A:443/r4/",
+            "ssp://a/r4//", "https://a/b/../r4/",
+        ]
+        for prefix in local + ["/r5/", "/R4/", "https://a/", "https://b/r4/", "https://a:1/r4/"] {
+            for path in ["Binary/x", "Binary/%78"] {
+                let isLocal: Bool? = ResourceURL(prefix + path)?.isLocal(to: ["https://a/r4"])
+                #expect(isLocal == local.contains(prefix), "\(prefix)\(path)")
+            }
+        }
+    }
+
     @Test func parsesTargets() {
         #expect(ReferenceTarget("Patient/1") == .relative(type: "Patient", id: "1", version: nil))
         #expect(

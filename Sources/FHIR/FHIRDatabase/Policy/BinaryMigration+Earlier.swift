@@ -115,9 +115,10 @@ struct ProtectCall: PartitionCall {
                     floor: reader.historyFloor, .rows))
             return (page, page.content.count)
         }
-        let marks: [Bytes] = ["Binary/", #""securityContext""#].map { Bytes($0.utf8) }
+        let context: Bytes = Bytes(#""securityContext""#.utf8)
         let found: [Record] = try VersionRow.decodeAll(page.content).compactMap(\.content).filter {
-            ResourceKey($0.key) != nil && marks.contains(where: $0.value[...].contains(run:))
+            ResourceKey($0.key) != nil
+                && (Filing.mayLinkToBinary($0.value) || $0.value[...].contains(run: context))
         }
         let db: Database = partition.db.asServer(.indexing)
         for start in stride(from: 0, to: found.count, by: Self.batchSize) {

@@ -123,9 +123,8 @@ struct BinaryRule: Sendable {
                 if isErasure {
                     versions[key] = try view.lastContent(of: key).map(Filing.init)
                 } else if let value: Bytes = record?.value,
-                    ["Binary/", "security"].contains(where: {
-                        value[...].contains(run: Bytes($0.utf8))
-                    })
+                    Filing.mayLinkToBinary(value)
+                        || value[...].contains(run: Bytes("security".utf8))
                 {
                     versions[key] = (try? JSONParser.parse(value))?.object.map(Filing.init)
                 }
@@ -141,12 +140,7 @@ struct BinaryRule: Sendable {
         let written: [Bytes: Filing] = Dictionary(writes.resources.map { ($0.key, $0.filing) }) {
             $1
         }
-        let bases: [String] = db.settings.localBases(base) + db.otherNames.urls
-        // A pointer may name this base under a proxy's scheme.
-        func isLocal(_ link: ResourceURL) -> Bool {
-            guard let rest: Substring = link.base?.drop(while: { $0 != ":" }) else { return true }
-            return bases.contains { $0.drop(while: { $0 != ":" }) == rest }
-        }
+        let bases: [String] = db.settings.localBases(base) + db.otherNames.urls + ["/" + db.mount]
         var found: [String: BinaryProtection] = [:]
         for change in changes {
             if let binary: KeptResource = change.new, binary.type == "Binary" {
@@ -182,7 +176,7 @@ struct BinaryRule: Sendable {
                     let binary: JSONObject? = written[link.key]?.tree ?? stored
                     // Most absolute links to an unknown id lead to another server.
                     guard binary?.isCommonBinary != true,
-                        binary != nil || isLocal(link) || given.label != .unrestricted
+                        binary != nil || link.isLocal(to: bases) || given.label != .unrestricted
                     else { continue }
                     found[link.id, default: .init()].formUnion(given)
                     guard isNew, let resource: KeptResource = change.new else { continue }
@@ -190,7 +184,7 @@ struct BinaryRule: Sendable {
                         written[link.key] != nil
                             ? BinaryProtection(isOwned: true)
                             : try ownership(
-                                by: link, isLocal: isLocal(link), in: resource,
+                                by: link, isLocal: link.isLocal(to: bases), in: resource,
                                 of: stored,
                                 writes, view))
                 }

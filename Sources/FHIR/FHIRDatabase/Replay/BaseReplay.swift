@@ -24,7 +24,7 @@ struct BaseReplay: ReplayTarget {
             if change.name.hasPrefix(db.services.rules.summaryPrefix) {
                 footprint.read.append(KeptResource.key("Consent", key.id))
             }
-            if change.after.content?.value[...].contains(run: Bytes("Binary/".utf8)) == true {
+            if Filing.mayLinkToBinary(change.after.content?.value ?? []) {
                 footprint.read +=
                     change.after.parsedContent.map(Filing.init)?.binaryLinks.map(\.key) ?? []
             }

@@ -172,8 +172,7 @@ extension Filing {
         return links.isEmpty || ["Provenance", "AuditEvent", "Binary"].contains(type) ? [] : links
     }
 
-    private static let binaryMark: Bytes = Bytes("Binary/".utf8)
-    /// A longer text is content, unless it is a narrative.
+    /// The rest of a longer text is content or a fragment, unless it is a narrative.
     private static let linkBytesMax: Int = 16 << 10
 
     private static func findBinaries(in json: JSONValue, _ links: inout [ResourceURL]) {
@@ -181,16 +180,16 @@ extension Filing {
         case .array(let values): for value in values { findBinaries(in: value, &links) }
         case .object(let object):
             for member in object.members { findBinaries(in: member.value, &links) }
-        case .string(let text) where text.utf8.count > binaryMark.count:
+        case .string(let text) where text.utf8.count > "Binary/".utf8.count:
             let isNarrative: Bool = text.utf8.first == UInt8(ascii: "<")
-            guard isNarrative || text.utf8.count <= linkBytesMax,
-                text.containsByte(where: { $0 == UInt8(ascii: "B") }),
-                text.utf8.withContiguousStorageIfAvailable(hasBinaryMark) ?? true
-            else { return }
-            var texts: [String] = [text]
+            let hasMark: Bool? = text.utf8.withContiguousStorageIfAvailable {
+                hasBinaryMark(isNarrative ? $0 : .init(rebasing: $0.prefix(linkBytesMax)))
+            }
+            guard hasMark != false else { return }
+            var texts: [String] = [String(decoding: text.utf8.prefix(linkBytesMax), as: UTF8.self)]
             if isNarrative {
                 _ = NarrativeLinks.rewrite(text) {
-                    texts.append($0)
+                    texts.append(resolvingCharacterReferences(in: $0))
                     return nil
                 }
             }
@@ -199,9 +198,36 @@ extension Filing {
         }
     }
 
+    /// False if a stored value has no `binaryLinks`, which saves parsing it.
+    package static func mayLinkToBinary(_ value: Bytes) -> Bool {
+        value.withUnsafeBufferPointer(hasBinaryMark)
+    }
+
+    /// Whether the text has `Binary/`, or an escape that may be a part of it.
     private static func hasBinaryMark(_ text: UnsafeBufferPointer<UInt8>) -> Bool {
-        text.indices.contains {
-            text[$0] == UInt8(ascii: "B") && text[$0...].starts(with: binaryMark)
+        text.indices.dropLast().contains { (at: Int) -> Bool in
+            switch text[at] {
+            case UInt8(ascii: "B"):
+                text[at...].starts(with: "Binary/".utf8)
+                    || text[at...].starts(with: "Binary\\".utf8)
+            case UInt8(ascii: "%"): "24567".utf8.contains(text[at + 1])
+            case UInt8(ascii: "&"): text[at + 1] == UInt8(ascii: "#")
+            default: false
+            }
+        }
+    }
+
+    /// Replaces `&#98;` and `&#x62;` (XML 1.0, section 4.1).
+    private static func resolvingCharacterReferences(in attribute: String) -> String {
+        let parts: [Substring] = attribute.split(separator: "&", omittingEmptySubsequences: false)
+        return parts.dropFirst().reduce(into: String(parts[0])) { (text: inout String, part) in
+            let name: Substring = part.prefix { $0 != ";" }
+            let code: UInt8? =
+                name.hasPrefix("#x")
+                ? UInt8(name.dropFirst(2), radix: 16)
+                : name.hasPrefix("#") ? UInt8(name.dropFirst()) : nil
+            text +=
+                code.map { "\(Unicode.Scalar($0))\(part.dropFirst(name.count + 1))" } ?? "&\(part)"
         }
     }
 }
