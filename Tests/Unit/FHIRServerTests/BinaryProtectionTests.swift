@@ -303,6 +303,90 @@ import Testing
         }
     }
 
+    private static func letter(_ id: String, _ url: String, of patient: String) -> String {
+        "DocumentReference/\(id) \(letter(id, url).replacing("Patient/u", with: "Patient/" + patient))"
+    }
+
+    @Test(arguments: [nil, 4], Stage.allCases)
+    func aLinkSharesOnlyWhatItsWriterCanRead(partitions: Int?, stage: Stage) async throws {
+        try await withLetters([], partitions, stage) { admin, _ in
+            let author: FHIRClient = admin.with("user/*.cruds", actor: "author")
+            let (other, filer) = (
+                admin.with("user/*.cruds"), admin.with("system/DocumentReference.cu")
+            )
+            let app: FHIRClient = admin.with("patient/*.cruds", patient: "x")
+            try await admin.store("Patient/x\nBinary/photo")
+            try await admin.store("Patient/v 'photo':[{'url':'Binary/photo'}],\(Self.restricted)")
+            try await author.store(
+                """
+                Binary/r
+                Binary/own \(Self.restricted)
+                Binary/open
+                DocumentReference/r \(Self.content("Binary/r")),\(Self.restricted)
+                DocumentReference/own \(Self.content("Binary/own"))
+                DocumentReference/open \(Self.content("Binary/open"))
+                """)
+            for writer in [other, author, filer] {
+                try await writer.expect(
+                    """
+                    403 PUT \(Self.letter("s", "Binary/r", of: "x"))
+                    403 PUT \(Self.letter("s", "./Binary/%72#page=2", of: "x"))
+                    403 PUT \(Self.letter("s", "Binary/own", of: "x"))
+                    403 PUT \(Self.letter("s", "Binary/photo", of: "x"))
+                    """)
+            }
+            // Its own patient has it already, but the letter cannot take it to another.
+            try await other.expect(
+                """
+                201 PUT \(Self.letter("same", "Binary/r", of: "u"))
+                200 PUT \(Self.letter("same", "Binary/r", of: "u"))
+                403 PUT \(Self.letter("same", "Binary/r", of: "x"))
+                """)
+            try await filer.expect(
+                """
+                201 PUT \(Self.letter("filed", "Binary/open", of: "u"))
+                403 PUT \(Self.letter("s", "Binary/open", of: "x"))
+                """)
+            for url in ["Binary/open", "/fhir/Binary/open", "./Binary/%6Fpen#page=2"] {
+                let letter: String = Self.letter("s", url).replacing("Patient/u", with: "Patient/x")
+                try await app.expect("422 POST DocumentReference \(letter)")
+            }
+            #expect(try await app.ids("Binary") == "")
+            try await other.expect("201 PUT \(Self.letter("s", "Binary/open", of: "x"))")
+            try await admin.with("user/*.cruds spine/restricted").expect(
+                "201 PUT \(Self.letter("t", "Binary/r", of: "x"))")
+            try await app.expect("200 GET Binary/open\n200 GET Binary/r")
+        }
+    }
+
+    @Test(arguments: [nil, 4]) func anEarlyLinkGivesNoOtherPatientTheBinary(partitions: Int?)
+        async throws
+    {
+        try await withLetters([], partitions) { admin, _ in
+            let author: FHIRClient = admin.with("user/*.cruds", actor: "author")
+            let other: FHIRClient = admin.with("user/*.cruds")
+            try await admin.store("Patient/x")
+            try await author.store(
+                "DocumentReference/c \(Self.content("Binary/c")),\(Self.restricted)")
+            try await other.expect(
+                """
+                201 PUT \(Self.letter("xa", "Binary/a", of: "x"))
+                201 PUT \(Self.letter("xb", "Binary/b", of: "x"))
+                403 PUT \(Self.letter("xc", "Binary/c", of: "x"))
+                """)
+            try await author.expect(
+                """
+                201 PUT Binary/a \(Self.binary("a"))
+                409 PUT \(Self.letter("a", "Binary/a", of: "u"))
+                201 PUT \(Self.letter("b", "Binary/b", of: "u"))
+                409 PUT Binary/b \(Self.binary("b"))
+                201 PUT Binary/b \(Self.binary("b", "," + Self.filed))
+                201 PUT Binary/c \(Self.binary("c"))
+                """)
+            #expect(try await admin.with("patient/*.rs", patient: "x").ids("Binary") == "")
+        }
+    }
+
     @Test(arguments: [nil, 4]) func aReadIsAuditedUnderThePatientOfAFormerLink(partitions: Int?)
         async throws
     {
@@ -371,6 +455,10 @@ import Testing
             for (id, writer) in [("old", producer), ("new", producer), ("strange", admin)] {
                 try await writer.expect("201 PUT \(base)/Binary/\(id) \(Self.binary(id))")
             }
+            #expect(try await point(to: "strange").status == 403)
+            // Its owner is now another patient's letter, and the producer has no scope to read it.
+            try await admin.expect(
+                "201 PUT \(base)/DocumentReference/l \(Self.letter("l", "Binary/strange"))")
             #expect(try await point(to: "strange").status == 403)
             let first: FHIRReply = try await point(to: "old", "," + Self.restricted)
             let id: Substring = try #require(first.location?.split(separator: "/").last)

@@ -32,7 +32,7 @@ struct BinaryRule: Sendable {
 
     /// Adds the records, and the compares under which they are enough.
     ///
-    /// - Throws: `denied` for a new link to another caller's unowned Binary.
+    /// - Throws: `denied` for a link that would open a Binary which the caller cannot read.
     func protect(_ writes: inout WriteSet) async throws(FHIRFailure) {
         var changes: [Change] = writes.resources.lazy.filter(Self.mayConcernBinaries).map {
             Change(key: $0.key, new: $0)
@@ -57,6 +57,7 @@ struct BinaryRule: Sendable {
             let found: [String: BinaryProtection] = try additions(changes, writes, in: view).filter
             { $1 != BinaryProtection() }
             guard !found.isEmpty else { return WriteSet() }
+            try checkEarlyLinks(owning: found, writes, in: view)
             guard try db.clusterLevel >= .six || view.binaryMigration() != .notStarted else {
                 return try keepers(for: changes, found, writes, in: view)
             }
@@ -158,6 +159,8 @@ struct BinaryRule: Sendable {
                 }
             }
             let old: [ResourceURL] = change.old?.binaryLinks ?? []
+            let oldSubjects: Set<String> =
+                change.old.map { BinaryProtection(from: $0, services: []).subjects } ?? []
             for linker in [change.old, change.new?.filing].compactMap(\.self) where !linker.isKeeper
             {
                 var given = BinaryProtection(from: linker, services: db.services.owners)
@@ -179,7 +182,15 @@ struct BinaryRule: Sendable {
                         binary != nil || link.isLocal(to: bases) || given.label != .unrestricted
                     else { continue }
                     found[link.id, default: .init()].formUnion(given)
-                    guard isNew, let resource: KeptResource = change.new else { continue }
+                    guard let resource: KeptResource = change.new else { continue }
+                    if written[link.key] == nil, stored != nil || link.isLocal(to: bases),
+                        !old.contains(link) || !given.subjects.isSubset(of: oldSubjects),
+                        !writes.isRevert, writes.authors.isEmpty
+                    {
+                        try checkSharing(
+                            link.id, stored, with: given.subjects, by: resource, in: view)
+                    }
+                    guard isNew else { continue }
                     found[link.id]?.formUnion(
                         written[link.key] != nil
                             ? BinaryProtection(isOwned: true)
@@ -215,7 +226,7 @@ struct BinaryRule: Sendable {
         return found
     }
 
-    private var actor: String? { Authorship(stored: db.access.actor).author }
+    var actor: String? { Authorship(stored: db.access.actor).author }
 
     /// The effect of a new link on who may read a Binary.
     ///

@@ -1,4 +1,6 @@
 import FHIRCore
+import FHIRPath
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -119,6 +121,22 @@ extension PatientRecords {
     /// The writer of its newest version; nil if that was written without authentication.
     package func author(ofBinary id: String) throws -> String? {
         try newest { try $0.lastVersion(of: Bytes("Binary/\(id)".utf8))?.authorship.author }
+    }
+
+    /// The ids and NHS numbers of the person whom one of the `subjects` names.
+    package func names(ofPerson name: String) throws -> Set<String> {
+        let ids: Set<String> = try patients(named: name)
+        return try ids.union(ids.flatMap(numbers(of:)))
+    }
+
+    /// - Parameter name: one of the `subjects`.
+    package func has(_ binary: JSONObject, inRecordOf name: String) throws -> Bool {
+        try FHIRNode(resource: .object(binary)).map { try contains($0, patients(named: name)) }
+            ?? false
+    }
+
+    private func patients(named name: String) throws -> Set<String> {
+        try linked(to: (NHSNumber.isValid(name) ? holders(of: name) : []).union([name]))
     }
 
     /// The ids of the Binaries that have the resource as their `securityContext`.
