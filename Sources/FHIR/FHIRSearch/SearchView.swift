@@ -51,6 +51,8 @@ package final class SearchView {
     /// The base's URLs at the cluster's other members.
     package var otherBases: [String] = []
     package var formerBase: FormerBase?
+    /// The base's name, which is its path at the server.
+    package var mount: String = ""
     /// For the prefix `ap`, in microseconds since 1970.
     package var now: Int64 = 0
     package var codes: (CodeSet) throws -> [(system: String, code: String)] = { _ in

@@ -387,6 +387,56 @@ import Testing
         }
     }
 
+    @Test(arguments: [nil, 4]) func everyLocalAttachmentURLPutsTheBinaryInTheRecord(
+        partitions: Int?
+    )
+        async throws
+    {
+        try await withLetters([], partitions) { admin, _ in
+            let urls: [String: String] = [
+                "a": "/fhir/Binary/a", "b": "./Binary/b", "c": "Binary/c#page=2",
+                "d": "Binary/%64?_format=json", "e": "/fhir-other/Binary/e",
+                "f": "https://other.example/fhir/Binary/f#page=2",
+            ]
+            try await admin.store("Patient/x")
+            for (id, url) in urls.sorted(by: { $0.key < $1.key }) {
+                try await admin.with("user/*.cruds").store(
+                    "Binary/\(id)\nDocumentReference/\(id) \(Self.content(url))")
+            }
+            func expect(_ ids: String, of patient: String) async throws {
+                let app: FHIRClient = admin.with("patient/*.rs", patient: patient)
+                for id in urls.keys {
+                    try await app.expect("\(ids.contains(id) ? 200 : 404) GET Binary/\(id)")
+                }
+                let everything: [String] = try await admin.get("Patient/\(patient)/$everything")
+                    .found.filter { $0.hasPrefix("Binary/") }
+                #expect(everything.sorted() == ids.split(separator: " ").map { "Binary/\($0)" })
+                #expect(try await Set(app.get("Binary").found) == Set(everything))
+                let parameters: JSONValue = [
+                    "resourceType": "Parameters",
+                    "parameter": [
+                        ["name": "_type", "valueString": "Binary"],
+                        [
+                            "name": "patient",
+                            "valueReference": ["reference": .string("Patient/\(patient)")],
+                        ],
+                    ],
+                ]
+                #expect(try await admin.exported("Patient/$export", parameters) == ids)
+            }
+            try await expect("a b c d", of: "u")
+            #expect(try await admin.exported("Patient/$export?_type=Binary") == "a b c d")
+            // The stored protection still names the patient of a misfiled or deleted letter.
+            try await admin.expect(
+                """
+                200 PUT \(Self.letter("c", "Binary/c#page=2", of: "x"))
+                204 DELETE DocumentReference/d
+                """)
+            try await expect("a b", of: "u")
+            try await expect("c", of: "x")
+        }
+    }
+
     @Test(arguments: [nil, 4]) func aReadIsAuditedUnderThePatientOfAFormerLink(partitions: Int?)
         async throws
     {

@@ -111,7 +111,7 @@ struct ViewRunner: Sendable {
         }
 
         private func run(_ view: SearchView, now: UInt64) throws -> Int {
-            view.base = options.base
+            (view.base, view.mount) = (options.base, db.mount)
             (view.otherBases, view.formerBase) = db.otherNames
             view.now = Int64(clamping: now)
             view.codes = { [unowned view, db] in try Definitions(db).codes($0, in: view) }

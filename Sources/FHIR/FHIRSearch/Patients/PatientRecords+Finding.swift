@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRPath
 import FHIRSchema
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -100,6 +101,7 @@ extension PatientRecords {
         var keys = Set(try filed(under: id).map(\.key))
         if type == "Binary" || type == "Provenance" { keys.formUnion(try dependents(of: id)) }
         if RecordTypes.shared.contains(type) { keys.formUnion(try namedKeys(of: id)) }
+        if type == "Binary" { keys.formUnion(try attachedBinaries(of: id)) }
         return keys.filter { $0.starts(with: prefix) }
     }
 
@@ -139,16 +141,57 @@ extension PatientRecords {
     /// The resources that refer to the patient themselves.
     private func filed(under id: String) throws -> [Hit] {
         if let known = filedByPatient[id] { return known }
-        let hits = try newest { view in
-            try RecordTypes.filed.sorted().flatMap { type -> [Hit] in
+        let hits: [Hit] = try filed(under: id, types: RecordTypes.filed)
+        filedByPatient[id] = hits
+        return hits
+    }
+
+    private func filed(under id: String, types: Set<String>) throws -> [Hit] {
+        if let known: [Hit] = filedByPatient[id] {
+            return known.filter { types.contains(ResourceKey($0.key)?.type ?? "") }
+        }
+        return try newest { view in
+            try types.sorted().flatMap { type -> [Hit] in
                 guard try view.mayHave(type),
                     let criterion = criterion(.direct, [id], of: type)
                 else { return [] }
                 return try view.findAll(type, [criterion])
             }
         }
-        filedByPatient[id] = hits
-        return hits
+    }
+
+    /// The Binaries that the patient's documents link to in any form, of which the index has only the plain ones.
+    private func attachedBinaries(of id: String) throws -> Set<Bytes> {
+        if let known: Set<Bytes> = attachedByPatient[id] { return known }
+        let names: [String] = [view.mount] + (view.formerBase.map { [$0.name] } ?? [])
+        let local: [String] = bases + view.otherBases + names.map { "/" + $0 }
+        var keys: Set<Bytes> = []
+        for hit in try filed(under: id, types: RecordTypes.documents) {
+            let resource: Resource = try newest { try hit.resource(in: $0) }
+            let links: [ResourceURL] = ReferenceResolver.links(in: resource.node.json)
+                .compactMap { ResourceURL($0.text) }
+                .filter { $0.type == "Binary" && $0.isLocal(to: local) }
+            if !links.isEmpty, try lendsAttachments(resource.node, to: [id]) {
+                keys.formUnion(links.map(\.key))
+            }
+        }
+        attachedByPatient[id] = keys
+        return keys
+    }
+
+    /// Whether the Binary is among the `attachedBinaries` of one of the patients. Its stored protection says whose
+    /// documents are worth reading. It cannot decide, because it still names the patient of a misfiled letter.
+    func isAttached(binary id: String, to ids: Set<String>?) throws -> Bool {
+        let stored = try BinaryProtection(newest { try $0.record(BinaryProtection.key(id)) })
+        if stored.isWidelyShared, ids == nil { return true }
+        var named: Set<String> = stored.isWidelyShared ? ids ?? [] : stored.subjects
+        for name in stored.subjects where !stored.isWidelyShared && NHSNumber.isValid(name) {
+            named.formUnion(try holders(of: name))
+        }
+        let key: Bytes = LocalReference(type: "Binary", id: id).key
+        return try named.intersection(ids ?? named).sorted().contains {
+            try attachedBinaries(of: $0).contains(key)
+        }
     }
 
     /// The Binaries and Provenances that may refer to the patient or to one of their resources.

@@ -27,6 +27,7 @@ package final class PatientRecords {
     var numbersByPatient: [String: Set<String>] = [:]
     var filedByPatient: [String: [Hit]] = [:]
     var namedByPatient: [String: Set<Bytes>] = [:]
+    var attachedByPatient: [String: Set<Bytes>] = [:]
     var dependentsByPatient: [String: Set<Bytes>] = [:]
     var hasURLsByParameter: [Bytes: Bool] = [:]
     var isFollowing: Bool?
@@ -78,9 +79,15 @@ package final class PatientRecords {
         guard RecordTypes.shared.contains(node.type.name), let id = node.json["id"]?.string,
             try isShareable(node, with: ids)
         else { return false }
-        let key = LocalReference(type: node.type.name, id: id).key
+        return try isNamed(node.type.name, id, by: ids)
+            || node.type.name == "Binary" && isAttached(binary: id, to: ids)
+    }
+
+    /// Whether the index has a link from one of the patients' records to a shared resource.
+    private func isNamed(_ type: String, _ id: String, by ids: Set<String>?) throws -> Bool {
+        let key = LocalReference(type: type, id: id).key
         guard let ids else { return try isNamedByAnyRecord(key) }
-        if RecordTypes.attachments.contains(node.type.name), let owners = try referrers(of: key) {
+        if RecordTypes.attachments.contains(type), let owners = try referrers(of: key) {
             return try owners.contains { try lendsAttachments($0.node, to: ids) }
         }
         return try ids.contains { try namedKeys(of: $0).contains(key) }

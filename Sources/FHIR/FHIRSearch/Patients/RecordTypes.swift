@@ -11,6 +11,13 @@ package enum RecordTypes {
     /// The content of letters and reports.
     package static let attachments: Set = ["Binary", "Bundle"]
 
+    /// The clinical types that have an Attachment. Only these are read for the links that the index lacks.
+    static let documents: Set<String> = [
+        "BodyStructure", "Communication", "CommunicationRequest", "Consent", "Contract",
+        "DiagnosticReport", "DocumentReference", "Media", "Patient", "QuestionnaireResponse",
+        "RelatedPerson",
+    ]
+
     /// A resource of these types that is filed under nobody is part of each record that refers to it.
     package static let shared = attachments.union([
         "CareTeam", "Device", "DeviceDefinition", "DeviceMetric", "HealthcareService", "Location",
