@@ -16,7 +16,9 @@ extension BinaryRule {
     ) throws {
         let own: SMARTGrant = db.access.grant
         let grant: SMARTGrant = own.isUnrestricted ? db.audit?.admission.grant ?? own : own
-        guard !grant.isUnrestricted, !patients.isEmpty, content?.securityContext?.key != linker.key
+        let hasScope: Bool = grant.allowsAll(.read, of: "Binary")
+        guard !hasScope || caller.mode != .off && caller.kind != .administrator, !patients.isEmpty,
+            content?.securityContext?.key != linker.key
         else { return }
         let records: PatientRecords = view.patientRecords(base: db.settings.baseURL ?? "")
         let binary: JSONObject =
@@ -40,7 +42,7 @@ extension BinaryRule {
         facts.isUnowned = false
         let rules: [RecordPolicy.Rule] = RecordPolicy.rules(caller.kind, .read, facts)
         let lacksScope: Bool =
-            !isAuthor && !grant.allowsAll(.read, of: "Binary") && binary["securityContext"] == nil
+            !isAuthor && !hasScope && binary["securityContext"] == nil
             && (content != nil || !stored.subjects.isEmpty)
         guard lacksScope || !rules.isEmpty,
             try !patients.allSatisfy({ try records.has(binary, inRecordOf: $0) })
