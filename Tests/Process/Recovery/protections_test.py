@@ -118,8 +118,6 @@ def test_the_protection_returns(clusters, tool, name):
         assert base.values() == expected
         assert base.ctl("keyspace", "show", "fhir-gp")["patients"] == "nhs"
         assert base.send("GET", "Patient/returned")["meta"]["security"] == LABEL["security"]
-    with check("a forged death and merge bind no later write"):
-        base.store("forged")
     with check("a second revert leaves what has been lifted since"):
         base.lift("lifted")
         base.unprotect("opened")
@@ -127,3 +125,6 @@ def test_the_protection_returns(clusters, tool, name):
         assert "$identity/lifted" not in expected
         scene.team.ok(*revert)
         assert base.values() == expected
+        assert base.send("GET", "Patient/returned")["meta"]["security"] == LABEL["security"]
+    with check("a forged death and merge bind no later write"):
+        base.store("forged")

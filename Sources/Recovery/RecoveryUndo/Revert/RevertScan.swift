@@ -172,6 +172,13 @@ final class RevertScan {
             resumesRun =
                 try history.values.contains(value.hashValue)
                 && value != history.before?.record()?.value
+            // An honest version that has got its label back may equal an excluded one.
+            if resumesRun, !history.isInRun, let kept = try previous?.record() {
+                var step = RevertPlan.Step(
+                    keyspace: keyspace, key: kept.key, action: .restrict, expected: 0)
+                step.restriction = history.restriction?.removed ?? []
+                resumesRun = try step.corrected(kept)?.value != value || value == nil
+            }
             isSelected = resumesRun
             if !resumesRun, undone.spares(version) {
                 sparedAuthors.insert(version.authorship.author ?? "")
