@@ -327,6 +327,10 @@ private func searches(for number: String) -> [String] {
     func aURLOfThisServerCountsForAToken(layout: ServiceLayout, level: ClusterLevel) async throws {
         try await Site.run(layout) { site in
             for store in site.bases.stores { store.setClusterLevel(level) }
+            // A partitioned base takes the level from a store that is none of its partitions.
+            if case .here(let base) = site.bases.locate(site.bases.name, confirming: false) {
+                try #require(base.records as? TestRecordService).setClusterLevel(level)
+            }
             // The request's own host is not a member's, as behind a load balancer.
             let origins: [String] = level == .six ? [member, FHIRClient.origin] : [member]
             let paths: [String] = [
