@@ -334,7 +334,7 @@ let package = Package(
             name: "FHIRTools",
             dependencies: [
                 "SpineFHIR", "TextFiles", "Primitives", "FHIRCore", "FHIRProfiles", "FHIRSchema",
-                "FHIRTerminology", "FHIRValidation",
+                "FHIRTerminology", "FHIRValidation", "Cryptography",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "NHSRecords", "RocksDBEngine", "StorageEngine", nioCore, nioHTTP1,
                 "FHIRSearch", log,
@@ -375,13 +375,13 @@ let package = Package(
                 "AccessModel", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "RPC", "Telemetry", "Threading",
-                "WireProtocol", "ObjectStorage", nioCore, log, protobuf,
+                "WireProtocol", "ObjectStorage", "Cryptography", nioCore, log, protobuf,
             ],
             swiftSettings: strict),
         .target(
             name: "FHIRServer",
             dependencies: [
-                "AccessModel", "FHIRDatabase", "ObjectStorage",
+                "AccessModel", "FHIRDatabase", "ObjectStorage", "Cryptography",
                 "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
@@ -622,7 +622,7 @@ let package = Package(
                 "Primitives", "NHSRecords", "RPC", "Transfers", httpTypes, httpClient, nioHTTP1,
                 "AccessModel",
                 "NHSAPI", "NHSStore", "Cryptography", "TimeZones", nioCore,
-                nioPosix,
+                "ObjectStorage", "OutgoingHTTP", nioPosix,
                 log,
             ], exclude: ["NHS/Rules", "Lives/Script"], swiftSettings: strict),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
