@@ -93,7 +93,8 @@ def test_the_progress_does_not_wait_for_a_count_of_all_records(clusters):
             for n in range(first, first + 500)]}).status == 200
     first, *_, last = (reindexing.progress(server) for _ in range(20))
     assert (first["status"], first.get("counting")) == ("complete", True) and first["records"] < size
-    assert "counting" not in last and last["records"] == before + size
+    # The base may also have the mark of complete identity records by now.
+    assert "counting" not in last and last["records"] - before in (size, size + 1)
 
 
 REFUSED = """

@@ -5,7 +5,7 @@ import os
 from contextlib import closing
 
 import pytest
-from Harness.calls import PATIENCE, http
+from Harness.calls import PATIENCE, eventually, http
 from Harness.checks import check
 from Harness.cluster import log
 from lib import processes
@@ -83,11 +83,13 @@ def test_a_restored_base_is_indexed_before_it_opens(site):
              "resource": {"resourceType": "Patient", "id": f"p{n % 600}", "name": [{"family": f"O'Brien{n % 11}"}],
                           "birthDate": f"{1950 + n % 13}", "multipleBirthInteger": n % 7}} for n in range(first, first + 100)]})
     expected = searches(source)
+    # A base of this size gets one more record, in the background.
+    eventually("the mark of complete identity records", lambda: b"$identities" in records(source, "fhir"))
     source.ok("backup", "create", point, "--recipient", site.recipient)
 
     def assert_indexed(cluster, base, passes):
         progress = {row.pop("name"): row.popitem()[1] for row in send(cluster, f"{base}/$reindex")["parameter"]}
-        assert (progress["status"], progress["visited"]) == ("complete", 601)
+        assert (progress["status"], progress["visited"]) == ("complete", 602)
         assert searches(cluster, base) == expected
         assert log(cluster.nodes[0]).count("FHIR indexing started") == passes
 
