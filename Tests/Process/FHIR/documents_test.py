@@ -152,9 +152,11 @@ def test_raw_content_and_its_ranges_come_back(site, minio, route):
                                  (f"{size - 9}-", size - 9, size), (f"{size - 1}-{10 ** 30}", size - 1, size)):
             part = download(server, f"r{size}", Range=f"bytes={text}", **{"If-Range": whole.headers["etag"], "Accept-Encoding": "gzip"})
             assert (part.status, part.headers["content-range"], part.body) == (206, f"bytes {first}-{end - 1}/{size}", data[first:end])
+        for validator in (whole.headers["last-modified"], whole.headers["etag"].removeprefix("W/")):
+            assert download(server, f"r{size}", Range="bytes=2-3", **{"If-Range": validator}).body == data[2:4]
         beyond = download(server, f"r{size}", Range=f"bytes={size}-")
         assert (beyond.status, beyond.headers["content-range"]) == (416, f"bytes */{size}")
-        for headers in ({"Range": "bytes=0-1,5-6"}, {"Range": "bytes=0-1", "If-Range": 'W/"1"'}):
+        for headers in ({"Range": "bytes=0-1,5-6"}, *({"Range": "bytes=0-1", "If-Range": old} for old in ('W/"1"', "Mon, 01 Jan 2024 00:00:00 GMT"))):
             assert download(server, f"r{size}", **headers).body == data
 
 

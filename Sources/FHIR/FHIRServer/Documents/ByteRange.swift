@@ -33,8 +33,12 @@ enum ByteRange: Equatable {
         _ request: MessageHeaders, size: Int, status: inout Int, headers: inout MessageHeaders
     ) -> Range<Int>? {
         headers[.acceptRanges] = "bytes"
-        // A version never changes, so its weak ETag is exact. A date may stand for several versions.
-        let isCurrent: Bool = request[.ifRange].map { $0 == headers[.eTag] } ?? true
+        // A version never changes, so its weak ETag is exact. Clients may send only a strong one here, or a date
+        // that they know to stand for one version (RFC 9110 §13.1.5).
+        let isCurrent: Bool =
+            request[.ifRange].map {
+                [$0, "W/\($0)"].contains(headers[.eTag]) || $0 == headers[.lastModified]
+            } ?? true
         switch ByteRange(isCurrent ? request[.range] : nil, size: size) {
         case .whole: return 0..<size
         case .unsatisfiable: return nil
