@@ -95,10 +95,10 @@ tools() {
     ! wanted NHS || install_packages "${NHS_PACKAGES[@]}"
     ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}"
     ! wanted Deployment || install_packages python3-yaml shellcheck
-    ! wanted balancer || install_haproxy
     if [ "${#whole[@]}" -eq 0 ]; then
         install_conda helm "${KUBERNETES_TOOLS[0]}"
     else
+        ! wanted balancer || { install_haproxy && install_conda traefik traefik=3.7.1; }
         ! wanted charts rehearsal Deployment/upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
         ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
     fi

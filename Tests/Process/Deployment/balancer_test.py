@@ -1,4 +1,4 @@
-"""The shutdown delay, and a rolling restart behind HAProxy. Neither HAProxy nor the HTTP clients retry a request."""
+"""The shutdown delay, and a rolling restart behind HAProxy and Traefik. Neither they nor the HTTP clients retry a request."""
 
 import json
 import threading
@@ -15,8 +15,12 @@ from lib import etcd, fhir, processes
 from lib.cluster import HOST
 
 HAPROXY = ROOT / ".build" / "haproxy" / "usr" / "sbin" / "haproxy"
-# Name: the port, the mode and the members' port. The test with HAProxy has a network of its own.
-FRONTS = {"client": (7001, "tcp", "client_port"), "fhir": (7002, "tcp", "fhir_port"), "proxy": (7003, "http", "fhir_port")}
+TRAEFIK = ROOT / ".build" / "traefik" / "bin" / "traefik"
+# Name: the port, the mode and the members' port. The test with the proxies has a network of its own.
+FRONTS = {"client": (7001, "tcp", "client_port"), "fhir": (7002, "tcp", "fhir_port"), "proxy": (7003, "http", "fhir_port"),
+          "proxy-h2": (7005, "http", "fhir_port")}
+# The scheme in which Traefik speaks to the members, and its port.
+TRAEFIK_FRONTS = {"http": 7006, "h2c": 7007}
 STATISTICS = f"http://{HOST}:7004/;csv"
 SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"
 
@@ -35,21 +39,40 @@ def start_haproxy(folder, nodes):
     for name, (port, mode, target) in FRONTS.items():
         lines += [f"listen {name}", f"bind {HOST}:{port}", f"mode {mode}", "balance roundrobin", "option httpchk GET /readyz"]
         lines += [f"server {node.name} {HOST}:{getattr(node, target)} check port {node.client_port} inter 500 fall 2 rise 2"
+                  + (" proto h2 check-proto h1" if name == "proxy-h2" else "")
                   for node in nodes]
     (folder / "haproxy.cfg").write_text("\n".join(lines) + "\n")
     processes.start_owned([HAPROXY, "-db", "-f", folder / "haproxy.cfg"], folder / "haproxy.log")
 
 
+def start_traefik(folder, nodes):
+    # Its health check has one port for all servers of a service, so each member is a service.
+    services = {f"{scheme}-{node.name}": {"loadBalancer": {
+        "servers": [{"url": f"{scheme}://{HOST}:{node.fhir_port}"}],
+        "healthCheck": {"scheme": "http", "port": node.client_port, "path": "/readyz", "interval": "1s", "timeout": "30s"}}}
+        for scheme in TRAEFIK_FRONTS for node in nodes}
+    services |= {scheme: {"weighted": {"healthCheck": {}, "services": [{"name": f"{scheme}-{node.name}"} for node in nodes]}}
+                 for scheme in TRAEFIK_FRONTS}
+    routers = {scheme: {"rule": "PathPrefix(`/`)", "entryPoints": [scheme], "service": scheme} for scheme in TRAEFIK_FRONTS}
+    (folder / "routes.yaml").write_text(json.dumps({"http": {"routers": routers, "services": services}}))
+    processes.start_owned([
+        TRAEFIK, "--global.checknewversion=false", f"--providers.file.filename={folder / 'routes.yaml'}", "--api.insecure",
+        *(f"--entrypoints.{name}.address={HOST}:{port}" for name, port in (TRAEFIK_FRONTS | {"traefik": 7008}).items())], folder / "traefik.log")
+
+
 def all_are_up():
     try:
+        services = json.loads(get(f"http://{HOST}:7008/api/http/services")[1])
         rows = [line.split(",") for line in get(STATISTICS)[1].splitlines()]
-    except OSError:
+    except (OSError, ValueError):
         return False
-    return [row[rows[0].index("status")] for row in rows[1:] if row[1].startswith("n")] == ["UP"] * 9
+    states = [row[rows[0].index("status")] for row in rows[1:] if row[1].startswith("n")]
+    states += [state for service in services for state in service.get("serverStatus", {}).values()]
+    return states == ["UP"] * 3 * (len(FRONTS) + len(TRAEFIK_FRONTS))
 
 
 def fhir_writer(front, number):
-    server = fhir.Server(f"http://{HOST}:{FRONTS[front][0]}/fhir")
+    server = fhir.Server(f"http://{HOST}:{TRAEFIK_FRONTS.get(front) or FRONTS[front][0]}/fhir")
 
     def write():
         response = server.put(f"Patient/{front}{number}", {"resourceType": "Patient", "id": f"{front}{number}"})
@@ -90,9 +113,9 @@ class Load(threading.Thread):
 
 def restart(cluster, nodes):
     """Restarts the nodes in turn, and returns the errors of clients that keep their connections open."""
-    wait("HAProxy", all_are_up)
+    wait("the proxies", all_are_up)
     loads = [Load(name, write) for number in range(3) for name, write in (
-        ("FHIR over TCP", fhir_writer("fhir", number)), ("FHIR over HTTP", fhir_writer("proxy", number)),
+        *((front, fhir_writer(front, number)) for front in ("fhir", "proxy", "proxy-h2", *TRAEFIK_FRONTS)),
         ("JSON", gateway_writer()), ("gRPC", grpc_writer()))]
 
     def progress():
@@ -106,7 +129,7 @@ def restart(cluster, nodes):
             assert node.process.wait(PATIENCE) == 0, node.log_tail()
             wait("the failure", lambda: not all_are_up())
             cluster.start([node])
-            wait("HAProxy", all_are_up)
+            wait("the proxies", all_are_up)
         progress()
     finally:
         for load in loads:
@@ -157,11 +180,13 @@ def test_bad_delay_is_refused(binaries, folder, value):
 
 @pytest.mark.full
 @needs(HAPROXY)
+@needs(TRAEFIK)
 @isolated
-def test_rolling_restart_behind_haproxy(clusters, folder):
+def test_rolling_restart_behind_proxies(clusters, folder):
     cluster = clusters.new(flags=["--election-timeout", "3000", "--shutdown-delay", "8s"])
     cluster.start()
     start_haproxy(folder, cluster.nodes)
+    start_traefik(folder, cluster.nodes)
     with check("a rolling restart fails no request of FHIR, JSON or gRPC clients"):
         errors = restart(cluster, cluster.nodes)
         assert not errors, errors[:5]

@@ -6,6 +6,7 @@ import random
 import socket
 import struct
 import subprocess
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import pytest
@@ -18,13 +19,53 @@ FORWARDED = "fhir-far"
 PATIENT = json.dumps({"resourceType": "Patient", "id": "p", "name": [{"family": "Brontë"}]}).encode()
 CONTENT = random.Random(1).randbytes(3 << 20)
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-DATA, HEADERS, RESET, SETTINGS, GOAWAY, CONTINUATION = 0, 1, 3, 4, 7, 9
+DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, CONTINUATION = 0, 1, 3, 4, 6, 7, 9
+INITIAL_WINDOW_SIZE = 4
 
 
 def read_frame(stream):
     """Its type, flags, stream and payload; empty at the end of the connection."""
     head = stream.read(9)
     return head and (*struct.unpack(">BBI", head[3:]), stream.read(int.from_bytes(head[:3], "big")))
+
+
+def field(name, value):
+    """A literal of RFC 7541, section 6.2.2."""
+    size, length = len(value) - 127, [min(len(value), 127)]
+    while size >= 0:
+        length.append(size & 127 | (128 if size > 127 else 0))
+        size = size >> 7 or -1
+    return bytes([0, len(name), *name, *length, *value])
+
+
+@contextmanager
+def connected(node):
+    """A function that sends a frame, the frames that arrive, and the server's settings."""
+    with socket.create_connection((HOST, node.fhir_port), SECONDS) as connection, connection.makefile("rb") as stream:
+        def send(kind, flags, number, payload=b""):
+            connection.sendall(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, number) + payload)
+
+        connection.sendall(PREFACE)
+        send(SETTINGS, 0, 0)
+        kind, _, _, settings = read_frame(stream)
+        assert kind == SETTINGS
+        send(SETTINGS, 1, 0)
+        yield send, iter(lambda: read_frame(stream), b""), dict(struct.iter_unpack(">HI", settings))
+
+
+def head(method, path, *fields, host=b":authority"):
+    return b"".join(field(*each) for each in [(b":method", method), (b":scheme", b"http"), (b":path", path), (host, HOST.encode()), *fields])
+
+
+def body_of(number, frames):
+    body = b""
+    for kind, flags, stream, payload in frames:
+        assert kind not in (RESET, GOAWAY), payload
+        if (kind, stream) == (DATA, number):
+            body += payload
+            if flags & 1:
+                return body
+    raise AssertionError(f"the connection ended before stream {number}")
 
 
 @dataclass
@@ -88,33 +129,18 @@ def test_requests_share_a_connection(base):
 
 
 def test_an_oversized_head_fails_only_its_own_request(cluster):
-    def field(name, value):
-        """A literal of RFC 7541, section 6.2.2."""
-        size, length = len(value) - 127, [min(len(value), 127)]
-        while size >= 0:
-            length.append(size & 127 | (128 if size > 127 else 0))
-            size = size >> 7 or -1
-        return bytes([0, len(name), *name, *length, *value])
-
     requests = {1: (b"/fhir/Patient?name=" + b"a" * 85_000, [], b"The URL is too long"),
                 3: (b"/fhir/Patient", [(b"x-%d" % number, b"1") for number in range(1_100)], b"The headers are too large"),
                 5: (b"/fhir/Patient", [(b"x-large", b"a" * 300_000)], b"The headers are too large"),
                 7: (b"/fhir/Patient?name=nobody", [(b"x-large", b"a" * 80_000)], b"searchset")}
-    with socket.create_connection((HOST, cluster.nodes[0].fhir_port), SECONDS) as connection, connection.makefile("rb") as stream:
-        def send(kind, flags, number, payload=b""):
-            connection.sendall(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, number) + payload)
-
-        connection.sendall(PREFACE)
-        send(SETTINGS, 0, 0)
-        assert read_frame(stream)[0] == SETTINGS
-        send(SETTINGS, 1, 0)
+    with connected(cluster.nodes[0]) as (send, frames, _):
         for number, (path, fields, _) in requests.items():
-            block = b"".join(field(*each) for each in [(b":method", b"GET"), (b":scheme", b"http"), (b":authority", HOST.encode()), (b":path", path), *fields])
+            block = head(b"GET", path, *fields)
             for at in range(0, len(block), 16_384):
                 send(CONTINUATION if at else HEADERS, (at == 0) | 4 * (at + 16_384 >= len(block)), number, block[at:at + 16_384])
         bodies, unfinished = dict.fromkeys(requests, b""), set(requests)
         while unfinished:
-            kind, flags, number, payload = read_frame(stream)
+            kind, flags, number, payload = next(frames)
             assert kind not in (RESET, GOAWAY), payload
             if kind == DATA:
                 bodies[number] += payload
@@ -122,7 +148,14 @@ def test_an_oversized_head_fails_only_its_own_request(cluster):
     assert all(text in bodies[number] for number, (_, _, text) in requests.items()), bodies
 
 
-def test_tls_offers_both_versions_and_a_stop_sends_goaway(clusters):
+def test_a_proxy_may_send_host_alone_and_has_a_large_window(cluster):
+    with connected(cluster.nodes[0]) as (send, frames, settings):
+        send(HEADERS, 5, 1, head(b"GET", b"/fhir/Patient?name=nobody", host=b"host"))
+        assert json.loads(body_of(1, frames))["link"][0]["url"].startswith(f"http://{HOST}/fhir/")
+        assert settings[INITIAL_WINDOW_SIZE] == 1 << 20
+
+
+def test_tls_offers_both_versions(clusters):
     secure = clusters.serving(nodes=1, secure=True)
     files = secure.certificates
     output = subprocess.run(
@@ -130,9 +163,23 @@ def test_tls_offers_both_versions_and_a_stop_sends_goaway(clusters):
         capture_output=True, text=True, timeout=SECONDS, check=True).stdout
     assert "The negotiated protocol: h2" in output and ":status: 404" in output, output
 
-    plain = clusters.serving(nodes=1)
-    with socket.create_connection((HOST, plain.nodes[0].fhir_port), SECONDS) as connection, connection.makefile("rb") as stream:
-        connection.sendall(PREFACE + bytes([0, 0, 0, SETTINGS, 0, 0, 0, 0, 0]))
-        assert read_frame(stream)[0] == SETTINGS
-        assert not plain.stop()
-        assert list(iter(lambda: read_frame(stream), b""))[-1] == (GOAWAY, 0, 0, struct.pack(">II", 0, 0))
+
+def test_a_stop_serves_the_requests_in_flight(clusters):
+    def begin(number):
+        send(HEADERS, 4, number, head(b"PUT", b"/fhir/Patient/p", (b"content-type", b"application/fhir+json")))
+
+    (node,) = clusters.serving(nodes=1).nodes
+    with connected(node) as (send, frames, _):
+        begin(1)
+        send(PING, 0, 0, bytes(8))
+        next(frame for frame in frames if frame[0] == PING)
+        node.process.terminate()
+        assert next(frame for frame in frames if frame[0] == GOAWAY)[3] == struct.pack(">II", 2 ** 31 - 1, 0)
+        # The client had sent this request before the GOAWAY reached it.
+        begin(3)
+        send(PING, 1, 0, next(frame for frame in frames if frame[0] == PING)[3])
+        for number in (3, 1):
+            send(DATA, 1, number, PATIENT)
+            assert json.loads(body_of(number, frames))["id"] == "p"
+        assert list(frames)[-1] == (GOAWAY, 0, 0, struct.pack(">II", 3, 0))
+    assert node.process.wait(SECONDS) == 0

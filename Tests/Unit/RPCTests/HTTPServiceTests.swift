@@ -137,14 +137,6 @@ import Testing
         #expect(bodies(try await exchange("GET \(target) HTTP/1.1\r\n\r\n")) == [path])
     }
 
-    /// Java's client and `curl --http2` ask for one on a port without TLS.
-    @Test func aRequestForAnUpgradeIsTheLastOfItsConnection() async throws {
-        let response = try await exchange(
-            "POST /echo HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c\r\ncontent-length: 2\r\n\r\nab"
-        )
-        #expect(bodies(response) == ["2"] && response.contains("connection: close\r\n"))
-    }
-
     @Test func anIdleHTTP2StreamIsResetAndItsConnectionEnds() async throws {
         let settings: [UInt8] = [0, 0, 0, 4, 0, 0, 0, 0, 0]
         // POST http://h/echo, whose body never follows.

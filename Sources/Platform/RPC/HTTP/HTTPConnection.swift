@@ -27,7 +27,9 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     let eventLoop: any EventLoop
     let peer: SocketAddress?
     let certificateName: String?
-    let isStream: Bool
+    /// nil for an HTTP/2 stream.
+    private let decoder: RequestDecoder?
+    var isStream: Bool { decoder == nil }
     let port: HTTPPort
     /// Belongs before the decoder.
     let meter: RequestLineMeter = RequestLineMeter()
@@ -38,6 +40,8 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     private(set) var current: ServerExchange?
     private var queue: CircularBuffer<Input> = []
     private lazy var receiving: MemoryReservation = makeReservation()
+    /// For the window that the client of a stream can fill while reads are held.
+    private var window: MemoryReservation?
     private var hasRequest: Bool = false
     private var isAdvancing: Bool = false
     private var isReadHeld: Bool = false
@@ -55,10 +59,10 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
 
     init(
         _ port: HTTPPort, on channel: any Channel, certificateName: String?, refusal: String?,
-        isStream: Bool = false
+        decoder: RequestDecoder?
     ) {
         (self.port, self.certificateName, self.refusal) = (port, certificateName, refusal)
-        (eventLoop, peer, self.isStream) = (channel.eventLoop, channel.remoteAddress, isStream)
+        (eventLoop, peer, self.decoder) = (channel.eventLoop, channel.remoteAddress, decoder)
     }
 
     // MARK: Events of the channel
@@ -72,14 +76,18 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         self.context = nil
         timer?.cancel()
         graceTimer?.cancel()
-        (timer, graceTimer, isClosing, queue) = (nil, nil, true, [])
+        (timer, graceTimer, isClosing, queue, window) = (nil, nil, true, [], nil)
         guard let exchange = current.take() else { return }
         if !exchange.hasEnded { fail(exchange, .endedEarly) }
         if !exchange.isResponseComplete { noteDisconnection(of: exchange) }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let part: HTTPServerRequestPart = unwrapInboundIn(data)
+        var part: HTTPServerRequestPart = unwrapInboundIn(data)
+        if decoder?.decoded(part) == false, case .head(var head) = part {
+            head.headers.replaceOrAdd(name: "connection", value: "close")
+            part = .head(head)
+        }
         if case .end = part { meter.reset() }
         take(.part(part))
     }
@@ -87,7 +95,13 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     func channelReadComplete(context: ChannelHandlerContext) { lastActivity = .now() }
 
     func read(context: ChannelHandlerContext) {
-        if wantsInput { context.read() } else { isReadHeld = true }
+        guard !wantsInput else { return context.read() }
+        isReadHeld = true
+        guard isStream, window == nil else { return }
+        window = MemoryReservation(.receiving, in: port.memory) { [stream = context.channel] in
+            stream.abort()
+        }
+        window?.forceResize(to: HTTPPort.windowBytes + (current?.body?.readableBytes ?? 0))
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) { advance() }
@@ -145,7 +159,7 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         isAdvancing = false
         if isInputClosed, !isClosing, queue.isEmpty, current == nil { close(isInputComplete: true) }
         if isReadHeld, wantsInput {
-            isReadHeld = false
+            (isReadHeld, window) = (false, nil)
             context?.read()
         }
     }
@@ -159,10 +173,6 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
                 ConnectionLimiter.handshakeCompleted(on: context.channel)
             }
             hasRequest = true
-            // The decoder ignores everything after a request for another protocol.
-            if head.method == .CONNECT || exchange.request.headers.contains(.upgrade) {
-                exchange.keepsAlive = false
-            }
             if isStream, port.exceedsLimits(head) {
                 let line: Int = head.uri.utf8.count
                 return refuse(exchange, .malformed(.headerOverflow, requestLineBytes: line))
@@ -334,9 +344,9 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         timer = eventLoop.scheduleTask(deadline: deadline) { [self] in
             guard let context else { return }
             let now: NIODeadline = .now()
-            if now < lastActivity + port.idleTimeout {
-                return checkIdleness(at: lastActivity + port.idleTimeout)
-            }
+            let isUnused: Bool = current == nil && !isStream && !isClosing && unreadBytes == 0
+            let end: NIODeadline = lastActivity + (isUnused ? port.keepAliveTime : port.idleTimeout)
+            if now < end { return checkIdleness(at: min(end, now + port.idleTimeout)) }
             let before: Int = unreadBytes
             // A stream's channel traps when it is asked for an option that it lacks.
             let socket: (any Channel)? = isStream ? nil : context.channel

@@ -1,4 +1,5 @@
 import NIOCore
+import NIOHPACK
 import NIOHTTP1
 import NIOHTTP2
 import ResourceLimits
@@ -7,6 +8,8 @@ import ResourceLimits
 final class HTTPPort: Sendable {
     /// Requests in flight on one HTTP/2 connection. RFC 9113 §6.5.2 recommends at least 100.
     static let streamsMax: Int = 128
+    /// Of a stream. An upload moves at most this much in each round trip.
+    static let windowBytes: Int = 1 << 20
     /// NIO ends the connection, with all its requests, for a header list above the announced size. So that size is this
     /// multiple of the service's limit, and a request between the two is refused by itself.
     private static let headTolerance: Int = 4
@@ -16,6 +19,8 @@ final class HTTPPort: Sendable {
     let service: any HTTPService
     let memory: MemoryBudget
     let idleTimeout: TimeAmount
+    /// Between requests. A proxy must be the first to close, or its next request may meet a closed socket.
+    var keepAliveTime: TimeAmount { idleTimeout * 2 }
     let lingerTime: TimeAmount
     let endsStalledResponses: Bool
     let isOnlyService: Bool
@@ -43,11 +48,10 @@ final class HTTPPort: Sendable {
             (limits.maxHeaderFieldSize, limits.maxHeaderListSize) = (bytes, bytes)
             limits.maxHeaderFieldCount = fields
         }
+        let decoder = RequestDecoder(limits)
         let connection = HTTPConnection(
-            self, on: channel, certificateName: certificateName, refusal: refusal)
-        let decoder = HTTPRequestDecoder(
-            leftOverBytesStrategy: .dropBytes, limitConfiguration: limits)
-        // The decoder keeps an unfinished field, and everything that follows a request for another protocol.
+            self, on: channel, certificateName: certificateName, refusal: refusal, decoder: decoder)
+        // The decoder keeps an unfinished field, and everything that follows CONNECT.
         let decoding = ByteToMessageHandler(
             decoder, maximumBufferSize: 2 * limits.maxHeaderFieldSize)
         try channel.pipeline.syncOperations.addHandlers(connection.meter, decoding, connection)
@@ -70,129 +74,41 @@ final class HTTPPort: Sendable {
         configuration.initialSettings = [
             HTTP2Setting(parameter: .maxConcurrentStreams, value: Self.streamsMax),
             HTTP2Setting(parameter: .maxHeaderListSize, value: listBytes),
+            HTTP2Setting(parameter: .initialWindowSize, value: Self.windowBytes),
         ]
-        let streams = HTTP2Streams(idleTimeout: idleTimeout)
+        configuration.targetWindowSize = 16 * Self.windowBytes
+        var ofStreams = NIOHTTP2Handler.StreamConfiguration()
+        ofStreams.targetWindowSize = Self.windowBytes
+        let streams = HTTP2Streams(idleTimeout: keepAliveTime)
         try channel.pipeline.syncOperations.addHandler(streams.gate)
         let bound = NIOLoopBound(streams, eventLoop: channel.eventLoop)
         _ = try channel.pipeline.syncOperations.configureHTTP2Pipeline(
-            mode: .server, connectionConfiguration: configuration, streamConfiguration: .init()
+            mode: .server, connectionConfiguration: configuration, streamConfiguration: ofStreams
         ) { stream in
             stream.eventLoop.makeCompletedFuture {
                 try bound.value.opened(stream)
                 try stream.pipeline.syncOperations.addHandlers(
-                    HTTP2FramePayloadToHTTP1ServerCodec(),
+                    HostAsAuthority(), HTTP2FramePayloadToHTTP1ServerCodec(),
                     HTTPConnection(
                         self, on: stream, certificateName: certificateName, refusal: nil,
-                        isStream: true))
+                        decoder: nil))
             }
         }
         try channel.pipeline.syncOperations.addHandler(streams)
     }
 }
 
-/// Counts the streams of an HTTP/2 connection, and ends the connection when it is idle or its server stops.
-private final class HTTP2Streams: ChannelInboundHandler {
-    typealias InboundIn = HTTP2Frame
-    typealias OutboundOut = HTTP2Frame
-
-    /// How long a client has to close its side, once the socket has taken the last response.
-    private static let lingerTime: TimeAmount = .seconds(1)
-
-    /// Belongs before NIO's HTTP/2 handler.
-    let gate: InputGate = InputGate()
-    private let idleTimeout: TimeAmount
-    private var context: ChannelHandlerContext?
-    private var open: Int = 0
-    private var last: HTTP2StreamID = .rootStream
-    private var hasFrame: Bool = false
-    private var isDraining: Bool = false
-    private var timer: Scheduled<Void>?
-
-    init(idleTimeout: TimeAmount) { self.idleTimeout = idleTimeout }
-
-    func handlerAdded(context: ChannelHandlerContext) {
-        self.context = context
-        streamsChanged(by: 0)
-    }
-
-    func handlerRemoved(context: ChannelHandlerContext) {
-        timer?.cancel()
-        (timer, self.context) = (nil, nil)
-    }
+/// A proxy that translates HTTP/1.1 may send `host` alone (RFC 9113 §8.3.1), and NIO's codec needs `:authority`.
+private final class HostAsAuthority: ChannelInboundHandler {
+    typealias InboundIn = HTTP2Frame.FramePayload
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if !hasFrame { ConnectionLimiter.handshakeCompleted(on: context.channel) }
-        hasFrame = true
-    }
-
-    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if event is ChannelShouldQuiesceEvent { drain() }
-    }
-
-    /// NIO has reset the stream of a stream error, and has sent GOAWAY for any other.
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if !(error is NIOHTTP2Errors.StreamError) { context.close(promise: nil) }
-    }
-
-    func opened(_ stream: any Channel) throws {
-        if let id = try stream.syncOptions?.getOption(HTTP2StreamChannelOptions.streamID) {
-            last = max(last, id)
-        }
-        streamsChanged(by: 1)
-        stream.closeFuture.assumeIsolated().whenComplete { _ in self.streamsChanged(by: -1) }
-    }
-
-    private func streamsChanged(by change: Int) {
-        open += change
-        guard gate.isOpen else { return }
-        timer.take()?.cancel()
-        guard open == 0, let context else { return }
-        if isDraining { return closeWhenWritten() }
-        timer = context.eventLoop.assumeIsolated().scheduleTask(in: idleTimeout) { self.drain() }
-    }
-
-    /// A stream ends before its last frames have left. Closing at once would drop them, and so would the reset that a
-    /// closed socket sends for the client's next WINDOW_UPDATE. NIO takes that frame for an error, so input is dropped.
-    private func closeWhenWritten() {
-        guard let socket = gate.context else { return }
-        gate.isOpen = false
-        close(in: idleTimeout)
-        socket.writeAndFlush(NIOAny(ByteBuffer())).assumeIsolated().whenComplete { _ in
-            self.gate.context?.close(mode: .output, promise: nil)
-            self.close(in: Self.lingerTime)
-        }
-    }
-
-    private func close(in time: TimeAmount) {
-        timer.take()?.cancel()
-        guard let channel = context?.channel else { return }
-        timer = channel.eventLoop.scheduleTask(in: time) { channel.abort() }
-    }
-
-    /// The client may send the requests of later streams to another server (RFC 9113 §6.8).
-    private func drain() {
-        guard !isDraining, let context else { return }
-        isDraining = true
-        let frame = HTTP2Frame(
-            streamID: .rootStream,
-            payload: .goAway(lastStreamID: last, errorCode: .noError, opaqueData: nil))
-        context.writeAndFlush(wrapOutboundOut(frame), promise: nil)
-        streamsChanged(by: 0)
-    }
-}
-
-/// Drops a connection's input once it is closed.
-private final class InputGate: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
-
-    private(set) var context: ChannelHandlerContext?
-    var isOpen: Bool = true
-
-    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
-
-    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isOpen { context.fireChannelRead(data) }
+        guard case .headers(var frame) = unwrapInboundIn(data),
+            !frame.headers.contains(name: ":authority"), frame.headers.contains(name: ":method"),
+            let host = frame.headers.first(name: "host")
+        else { return context.fireChannelRead(data) }
+        let fields: [(String, String)] = frame.headers.map { ($0.name, $0.value) }
+        frame.headers = HPACKHeaders([(":authority", host)] + fields)
+        context.fireChannelRead(NIOAny(InboundIn.headers(frame)))
     }
 }

@@ -123,5 +123,4 @@ extension MessageHeaders.Name {
     package static let expect: Self = Self("Expect")!
     package static let host: Self = Self("Host")!
     package static let transferEncoding: Self = Self("Transfer-Encoding")!
-    static let upgrade: Self = Self("Upgrade")!
 }

@@ -363,6 +363,7 @@ extension ServerConnection {
         guard phase == .draining, calls.isEmpty else { return }
         goAway(.noError, lastStream: lastProcessed)
         flushIfNeeded()
-        close()
+        phase = .closing
+        context?.closeWhenWritten(within: settings.outboundStallTimeout.timeAmount)
     }
 }
