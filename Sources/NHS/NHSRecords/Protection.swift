@@ -149,7 +149,7 @@ package enum Protection {
     private static func withdrawsSubscription(_ old: JSONObject?, _ new: JSONObject?) -> Bool {
         guard let old, old["status"] != "off" else { return false }
         guard let new, new["status"] != "off" else { return true }
-        return new["criteria"] != old["criteria"]
+        return new["criteria"] != old["criteria"] || new["_criteria"] != old["_criteria"]
             || new["channel"]?["endpoint"] != old["channel"]?["endpoint"]
     }
 }

@@ -26,6 +26,14 @@ import Testing
         func next() -> Bytes? { pieces.popFirst() }
     }
 
+    @Test func anotherFilterOfATopicSendsOtherRecords() throws {
+        let versions: [SubscriptionVersion] = ["ada", "ben"].compactMap {
+            SubscriptionVersion(Bytes(#"{"status":"active","_criteria":"\#($0)"}"#.utf8))
+        }
+        try #require(versions.count == 2)
+        #expect(versions[1].exceeds(versions[0]) && !versions[0].exceeds(versions[0]))
+    }
+
     @Test(arguments: [
         ("mallory requested m,server active m", "delete"),
         ("ann active a,mallory active m,server error m", "restore active a"),

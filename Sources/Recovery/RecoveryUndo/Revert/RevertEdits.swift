@@ -43,7 +43,9 @@ struct SubscriptionVersion {
     func exceeds(_ clean: SubscriptionVersion?) -> Bool {
         isOn
             && (clean?.isOn != true
-                || ["criteria", "channel", "end"].contains { tree[$0] != clean?.tree[$0] })
+                || ["criteria", "_criteria", "channel", "end"].contains {
+                    tree[$0] != clean?.tree[$0]
+                })
     }
 }
 
