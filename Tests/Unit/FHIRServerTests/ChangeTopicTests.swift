@@ -10,16 +10,17 @@ import Synchronization
 import Testing
 
 /// The workers of Subscription `s` in all partitions, with a clock that the test advances.
-private struct Leaders {
+struct Leaders {
     let receiver = MockReceiver()
     private var now = ContinuousClock.now
     private var workers: [SubscriptionWorker] = []
     private let replicas: [Partition]
 
-    init(_ fhir: FHIRClient) {
+    init(_ fhir: FHIRClient, _ change: (inout FHIRServerSettings) -> Void = { _ in }) {
         let all = fhir.partitions?.replicas ?? [(fhir.service, fhir.settings)]
         replicas = all.map { Database(records: $0.0, settings: $0.1.database).replica }
-        for (records, settings) in all {
+        for (records, var settings) in all {
+            change(&settings)
             workers.append(
                 SubscriptionWorker(
                     id: "s", records: records, settings: settings, client: receiver,
@@ -28,7 +29,7 @@ private struct Leaders {
     }
 
     /// Steps until all wait. The first partition comes last and first, as its handshake may be late.
-    mutating func bundles(after delay: Duration = .zero) async throws -> [JSONValue] {
+    mutating func requests(after delay: Duration = .zero) async throws -> [HookRequest] {
         now += delay
         let now = now
         for replica in replicas { try await replica.adoptSubscriptions() }
@@ -39,7 +40,11 @@ private struct Leaders {
                 try #require(steps < 1_000, "the worker never waits")
             }
         }
-        return try receiver.take().map { try JSONParser.parse($0.body) }
+        return receiver.take()
+    }
+
+    mutating func bundles(after delay: Duration = .zero) async throws -> [JSONValue] {
+        try await requests(after: delay).map { try JSONParser.parse($0.body) }
     }
 
     /// For each notification, its count of events, and its type or the request of its entry.
@@ -48,26 +53,27 @@ private struct Leaders {
             let entry: JSONValue? = bundle.items("entry").dropFirst().first
             let name = entry?["fullUrl"]?.string?.split(separator: "/").last ?? ""
             let method: String? = entry?["request"]?["method"]?.string
-            let what: String? = method.map { "\($0) \(name)" } ?? bundle.parameter("type")
-            return "\(bundle.parameter("events-since-subscription-start") ?? "") \(what ?? "")"
+            let what: String? = method.map { "\($0) \(name)" } ?? bundle.statusParameter("type")
+            return
+                "\(bundle.statusParameter("events-since-subscription-start") ?? "") \(what ?? "")"
         }
     }
 }
 
 extension JSONValue {
     /// Of the status in the first entry.
-    fileprivate func parameter(_ name: String) -> String? {
+    func statusParameter(_ name: String) -> String? {
         items("entry").first?["resource"]?.items("parameter").first { $0["name"]?.string == name }?
             .object?.members.last?.value.string
     }
 }
 
 @Suite struct ChangeTopicTests {
-    private static func option(_ name: String, _ value: String) -> String {
+    static func option(_ name: String, _ value: String) -> String {
         "{'url':'http://hl7.org/fhir/uv/subscriptions-backport/StructureDefinition/backport-\(name)',\(value)}"
     }
 
-    private static func put(
+    static func put(
         _ filters: String..., content: String = "full-resource", channel: String? = nil,
         status: String = "requested"
     ) -> String {
@@ -79,13 +85,13 @@ extension JSONValue {
             + "'payload':'application/fhir+json','_payload':{'extension':[\(option("payload-content", "'valueCode':'\(content)'"))]}}}"
     }
 
-    private static func flag(_ id: String, of patient: String = "ada", _ more: String = "")
+    static func flag(_ id: String, of patient: String = "ada", _ more: String = "")
         -> String
     {
         "Flag/\(id) 'status':'active','code':{'text':'x'},'subject':{'reference':'Patient/\(patient)'}\(more)"
     }
 
-    private func withHooks(
+    func withHooks(
         _ partitions: Int? = nil,
         _ test: @Sendable (FHIRClient, TestGatekeeper) async throws -> Void
     ) async throws {
@@ -112,9 +118,10 @@ extension JSONValue {
                     "0 handshake", "1 POST a", "2 PUT a", "3 DELETE a", "4 DELETE old", "5 POST a",
                 ])
             let status = try await fhir.get("Subscription/s/$status").body
-            #expect(status.parameter("events-since-subscription-start") == "5")
+            #expect(status.statusParameter("events-since-subscription-start") == "5")
             #expect(
-                status.parameter("status") == "active" && status.parameter("type") == "query-status"
+                status.statusParameter("status") == "active"
+                    && status.statusParameter("type") == "query-status"
             )
         }
     }
@@ -239,8 +246,8 @@ extension JSONValue {
                 (Self.put("Flag", "patinet=ada"), "'patinet'"),
                 (Self.put("Flag", content: "all"), "backport-payload-content"),
                 (
-                    Self.put("Flag", channel: Self.option("timeout", "'valueUnsignedInt':2")),
-                    "at least 10"
+                    Self.put("Flag", channel: Self.option("timeout", "'valueUnsignedInt':0")),
+                    "at least 1"
                 ),
                 (
                     Self.put("Flag", channel: Self.option("heartbeat-period", "'valueString':'1'")),

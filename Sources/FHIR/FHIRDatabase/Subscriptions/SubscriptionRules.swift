@@ -13,11 +13,26 @@ package struct SubscriptionRules: Sendable {
     package let countMax: Int
     package let countPerCallerMax: Int
     private let checkServable: Check
+    /// The criteria of the Subscriptions that only a handshake makes active.
+    private let topic: String?
 
-    package init(countMax: Int, countPerCallerMax: Int, checkServable: @escaping Check) {
+    package init(
+        countMax: Int, countPerCallerMax: Int, topic: String? = nil,
+        checkServable: @escaping Check
+    ) {
+        self.topic = topic
         (self.countMax, self.countPerCallerMax, self.checkServable) = (
             countMax, countPerCallerMax, checkServable
         )
+    }
+
+    /// Whatever a client has changed, the endpoint must accept a handshake before it gets further events.
+    func requestHandshake(for subscription: inout KeptResource) {
+        let tree: JSONObject = subscription.tree
+        guard let topic, tree["criteria"]?.string == topic,
+            ["active", "error"].contains(tree["status"]?.string)
+        else { return }
+        subscription.tree["status"] = "requested"
     }
 
     package func check(_ resources: [KeptResource], base: String, _ db: Database)

@@ -146,8 +146,11 @@ final class Commit: Sendable {
         var writes = given
         let replaced = try await replacedVersions(of: given.resources)
         let stored = replaced.compactMapValues(\.tree)
-        for resource in writes.resources {
+        for (number, resource) in given.resources.enumerated() {
             try resource.checkWhole(replacing: stored[resource.key])
+            if resource.type == "Subscription" {
+                subscriptions.requestHandshake(for: &writes.resources[number])
+            }
         }
         try await LinkResolver(db: db, requestBase: base).resolve(&writes, stored: stored)
         let sent: [KeptResource] = writes.resources

@@ -74,7 +74,7 @@ extension FHIRRequest {
         switch interaction {
         case .capabilities, .smartConfiguration: return .isPublic
         case .bundle: return .perEntry
-        case .read, .vread, .instanceHistory, .document, .content, .subscriptionStatus:
+        case .read, .vread, .instanceHistory, .document, .content:
             return .some(.read, of: type)
         case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything, .lastN, .match:
             return .some(.search, of: type)
@@ -91,7 +91,7 @@ extension FHIRRequest {
         // The list names records of any type.
         case .mergeReview: return .all([.read, .search], of: nil)
         case .mergeReviewed: return .all([.read, .search, .update], of: nil)
-        case .meta: return .some(isInstance ? .read : .search, of: type)
+        case .meta, .subscriptionStatus: return .some(isInstance ? .read : .search, of: type)
         case .validate: return isInstance ? .some(.read, of: type) : .anyScope
         // These find definitions by URL, among all that are stored.
         case .expand, .validateCode, .lookup: return .all(.read, of: type)

@@ -128,7 +128,7 @@ struct FHIROperation: Sendable {
             }
         },
         .init(
-            name: "status", types: ["Subscription"], levels: [.instance],
+            name: "status", types: ["Subscription"], levels: [.type, .instance],
             definition: ChangeTopic.guide + "OperationDefinition/backport-subscription-status"
         ) {
             try await $0.subscriptionStatus($1)

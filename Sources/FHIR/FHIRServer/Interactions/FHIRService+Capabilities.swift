@@ -60,6 +60,9 @@ extension FHIRService {
         let statement: JSONValue = [
             "resourceType": "CapabilityStatement", "status": "active",
             "date": .string(Self.statementDate), "kind": "instance",
+            "instantiates": [
+                .string(ChangeTopic.guide + "CapabilityStatement/backport-subscription-server-r4")
+            ],
             "software": [
                 "name": "spine-record-store", "version": .string(settings.softwareVersion),
             ],

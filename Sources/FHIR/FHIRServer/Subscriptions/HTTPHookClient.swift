@@ -24,7 +24,6 @@ package struct HTTPHookClient: HookClient {
     }
 
     private let settings: SubscriptionSettings
-    private var timeout: Duration { settings.requestTimeout }
 
     /// Blocks: reads the CA certificates.
     package init(settings: SubscriptionSettings) throws(OutgoingError) {
@@ -37,6 +36,7 @@ package struct HTTPHookClient: HookClient {
             throw HookError(
                 "no host is allowed; the operator lists hosts with --fhir-subscription-hosts")
         }
+        let timeout: Duration = request.timeout ?? settings.requestTimeout
         var outgoing = HTTPClientRequest(url: request.endpoint.url)
         outgoing.method = request.method
         outgoing.headers = ["Host": request.endpoint.authority, "Connection": "close"]

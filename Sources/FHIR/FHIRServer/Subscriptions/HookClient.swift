@@ -7,6 +7,8 @@ package struct HookRequest: Sendable {
     package var endpoint: Endpoint
     package var headers: HTTPHeaders
     package var body: [UInt8]
+    /// The subscriber's choice, in place of `SubscriptionSettings.requestTimeout`.
+    package var timeout: Duration?
     /// In place of `body`, until the content has been fetched.
     var unfetched: DocumentText?
 }

@@ -29,6 +29,7 @@ struct RestHook: Sendable {
     private let headers: HTTPHeaders
     /// A media type; nil for notifications without a body.
     private let payload: String?
+    private let timeout: Duration?
 
     /// - Throws: 422 with the cause. It never quotes a header's value or the URL's path, which may hold secrets.
     init(_ subscription: JSONObject, _ settings: FHIRServerSettings) throws(FHIRFailure) {
@@ -50,13 +51,18 @@ struct RestHook: Sendable {
         }
         self.endpoint = endpoint
         headers = try Self.headers(channel?["header"])
-        changes = try ChangeTopic(subscription)
+        let options = try BackportOptions(subscription)
+        timeout = options.timeout
+        changes = ChangeTopic.isNamed(by: subscription) ? try ChangeTopic(options) : nil
         let criteria = changes?.search ?? subscription["criteria"]?.string ?? ""
         topic = try settings.topic(for: criteria)
-        let isRequired: Bool = topic != nil || changes != nil
-        payload = try Self.payload(
+        if changes == nil { try options.checkWithoutTopic(hasEvents: topic != nil) }
+        let isRequired: Bool = topic != nil || changes != nil || options.content == .fullResource
+        let mediaType: String? = try Self.payload(
             channel?["payload"] ?? (isRequired ? JSONValue.null : JSONValue?.none),
             among: topic == nil ? Self.payloadTypes : Self.eventPayloadTypes)
+        // R4's own empty notification has no body.
+        payload = changes == nil && options.content == .empty ? nil : mediaType
         if subscription["end"] != nil, SubscriptionExpiry.end(of: subscription) == nil {
             throw Self.failure("end", "it must be an instant such as 2030-03-01T09:30:00Z")
         }
@@ -67,7 +73,9 @@ struct RestHook: Sendable {
         type = String(criteria.prefix { $0 != "?" })
         guard ResourceType.all.contains(type) else {
             throw Self.failure(
-                "criteria", "it must begin with a resource type, as in Observation?code=1975-2")
+                "criteria",
+                "it must begin with a resource type, as in Observation?code=1975-2, or be the topic \(ChangeTopic.url)"
+            )
         }
         do {
             filters = try RequestTarget.items(criteria.drop { $0 != "?" }.dropFirst())
@@ -96,7 +104,9 @@ struct RestHook: Sendable {
     /// The notification that only tells the subscriber to search; nil if the channel has a payload.
     var ping: HookRequest? {
         payload == nil
-            ? HookRequest(method: .POST, endpoint: endpoint, headers: headers, body: []) : nil
+            ? HookRequest(
+                method: .POST, endpoint: endpoint, headers: headers, body: [], timeout: timeout)
+            : nil
     }
 
     func notification(of resource: Resource, _ marks: NotifiedMarks) throws(FHIRFailure)
@@ -143,7 +153,7 @@ struct RestHook: Sendable {
         var headers = headers
         headers.add(name: "Content-Type", value: "\(payload); charset=utf-8")
         return HookRequest(
-            method: method, endpoint: endpoint, headers: headers, body: body,
+            method: method, endpoint: endpoint, headers: headers, body: body, timeout: timeout,
             unfetched: slots?.text(body))
     }
 
@@ -152,7 +162,8 @@ struct RestHook: Sendable {
         var headers = headers
         if let payload { headers.add(name: "Content-Type", value: "\(payload); charset=utf-8") }
         return HookRequest(
-            method: .POST, endpoint: endpoint, headers: headers, body: event.serialized())
+            method: .POST, endpoint: endpoint, headers: headers, body: event.serialized(),
+            timeout: timeout)
     }
 
     private static func headers(_ element: JSONValue?) throws(FHIRFailure) -> HTTPHeaders {

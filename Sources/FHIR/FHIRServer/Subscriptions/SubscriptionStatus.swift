@@ -1,4 +1,3 @@
-import AccessModel
 import FHIRCore
 import FHIRDatabase
 import FHIRSearch
@@ -48,14 +47,11 @@ struct SubscriptionStatus: Sendable {
         ]
     }
 
-    /// The response to `$status`.
-    var searchset: JSONValue {
-        let entry: JSONValue = [
+    /// In the response to `$status`.
+    var searchEntry: JSONValue {
+        [
             "fullUrl": .string("urn:uuid:\(randomResourceID())"),
             "resource": parameters(nil, isEmpty: false), "search": ["mode": "match"],
-        ]
-        return [
-            "resourceType": "Bundle", "type": "searchset", "total": .number("1"), "entry": [entry],
         ]
     }
 
@@ -64,10 +60,12 @@ struct SubscriptionStatus: Sendable {
         var list: [JSONValue] = [
             ["name": "subscription", "valueReference": ["reference": .string(url)]]
         ]
-        if !isEmpty, tree["criteria"]?.string == ChangeTopic.url {
+        if !isEmpty, ChangeTopic.isNamed(by: tree) {
             list.append(["name": "topic", "valueCanonical": .string(ChangeTopic.url)])
         }
-        list.append(["name": "status", "valueCode": tree["status"] ?? "off"])
+        // A repeated handshake is like the first.
+        let status: JSONValue = kind == .handshake ? "requested" : tree["status"] ?? "off"
+        list.append(["name": "status", "valueCode": status])
         list.append(["name": "type", "valueCode": .string(kind.rawValue)])
         if let events {
             let count: JSONValue = .string("\(events)")
@@ -86,7 +84,7 @@ struct SubscriptionStatus: Sendable {
                 list.append(["name": "notification-event", "part": .array(parts)])
             }
         }
-        if let error = tree["error"] {
+        if kind != .handshake, let error = tree["error"] {
             list.append(["name": "error", "valueCodeableConcept": ["text": error]])
         }
         return [
@@ -125,21 +123,5 @@ struct SubscriptionStatus: Sendable {
         let url: String =
             "\(ChangeTopic.guide)StructureDefinition/backport-subscription-\(profile)-r4"
         return ["profile": [.string(url)]]
-    }
-}
-
-extension FHIRService {
-    /// `Subscription/ID/$status`.
-    func subscriptionStatus(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
-        try call.allow(only: [])
-        let subscription: Resource = try await db.withAuditedView(for: .read) {
-            try call.instance(in: $0)
-        }
-        let hasTopic: Bool = subscription.tree["criteria"]?.string == ChangeTopic.url
-        let status = SubscriptionStatus(
-            kind: .query, subscription: subscription,
-            events: hasTopic ? try await db.eventCount(ofSubscription: subscription.key.id) : nil,
-            base: call.request.base)
-        return FHIRAnswer(status: 200, body: status.searchset)
     }
 }
