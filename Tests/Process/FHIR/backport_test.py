@@ -1,4 +1,4 @@
-"""The handshake, the timeout and `$status` of HL7's Subscriptions R5 Backport, through a failover and a restore."""
+"""The handshake, the timeout and `$status` of HL7's Subscriptions R5 Backport, through a failover."""
 
 import json
 
@@ -7,7 +7,6 @@ from FHIR.subscriptions_test import SECONDS, Receiver, wait_for_status, write
 from Harness.checks import check
 from Harness.cluster import PARTITIONED
 from lib import fhir, processes
-from lib.backups import wait_archived
 
 pytestmark = pytest.mark.full
 
@@ -90,22 +89,3 @@ def test_the_handshake_and_the_count_outlast_a_leader(clusters, receiver, partit
         assert first[0] == "handshake" and sorted(events) == [("event-notification", number) for number in range(1, 13)]
         wait_for_count(server, 12)
         assert not any(b"Bello" in request[3] for request in list(receiver.requests))
-
-
-def test_a_restore_does_not_skip_the_handshake(site, receiver):
-    hosts, repository = ["--fhir-subscription-hosts", receiver.address], site.path("repository")
-    source = site.cluster(flags=hosts)
-    source.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
-    server, receiver.status = fhir.Server(source.nodes[0].fhir), 503
-    assert subscribe(server, receiver.url).status == 201
-    write_all(server, range(2))
-    wait_for_count(server, 2)
-    wait_archived(site.ctl, source, SECONDS)
-    source.kill()
-    receiver.status = 200
-    restored = site.clusters.new(nodes=1, flags=hosts)
-    site.ctl.ok("backup", "restore", repository, *site.identity, "--data-dir", restored.nodes[0].data)
-    restored.serve().ok("backup", "release")
-    processes.wait_until("the events", lambda: ("event-notification", 2) in received(receiver, "/in"), SECONDS)
-    assert received(receiver, "/in") == [("handshake", 0), ("event-notification", 1), ("event-notification", 2)]
-    assert "was restored" in wait_for_status(fhir.Server(restored.nodes[0].fhir), "copy", "active")["error"]

@@ -5,7 +5,8 @@ import secrets
 from types import SimpleNamespace
 
 import pytest
-from FHIR.subscriptions_test import Receiver, subscribe, write
+from FHIR import backport_test as topic
+from FHIR.subscriptions_test import Receiver, subscribe, wait_for_status, write
 from Harness.calls import PATIENCE, failure
 from Harness.checks import check
 from lib import fhir, processes
@@ -133,6 +134,27 @@ def test_feeds_and_subscribers_are_told(restored, backup):
         write(server, "d", "Later")
         until("a notification", lambda: any(request[1] == "/in/Patient/d" for request in list(backup.receiver.requests)))
         assert "/in/Patient/d" not in marked()
+
+
+@pytest.mark.full
+def test_a_restore_does_not_skip_a_handshake(site):
+    receiver = Receiver(status=503)
+    hosts = ["--fhir-subscription-hosts", receiver.address]
+    source = site.cluster(flags=hosts)
+    repository = enable_backups(site, source)
+    assert topic.subscribe(base(source), receiver.url).status == 201
+    topic.write_all(base(source), range(2))
+    topic.wait_for_count(base(source), 2)
+    wait_archived(site.ctl, source, PATIENCE)
+    source.kill()
+    receiver.status = 200
+    restored = site.clusters.new(nodes=1, flags=hosts)
+    site.ctl.ok("backup", "restore", repository, *site.identity, "--data-dir", restored.nodes[0].data)
+    restored.serve().ok("backup", "release")
+    until("the events", lambda: ("event-notification", 2) in topic.received(receiver, "/in"))
+    assert topic.received(receiver, "/in") == [("handshake", 0), ("event-notification", 1), ("event-notification", 2)]
+    assert "was restored" in wait_for_status(base(restored), "copy", "active")["error"]
+    receiver.shutdown()
 
 
 @pytest.mark.full
