@@ -68,7 +68,8 @@ package struct ReferenceResolver: Sendable {
     package static func alias(of resource: JSONValue, fullURL: String?) -> String? {
         guard let type = resource["resourceType"]?.string else { return nil }
         if let id = resource["id"]?.string { return "\(type)/\(id)" }
-        return fullURL.flatMap { url in base(of: url).map { String(url.dropFirst($0.count)) } }
+        return ReferenceTarget.base(ofEntry: fullURL).flatMap { fullURL?.dropFirst($0.count) }.map(
+            String.init)
     }
 
     package static func unversioned(_ reference: String) -> String {
@@ -87,7 +88,7 @@ package struct ReferenceResolver: Sendable {
     package func resolve(_ resource: inout JSONValue, fullURL: String?, ownAlias: String? = nil)
         -> [String]
     {
-        let base = Origin(base: fullURL.flatMap { Self.base(of: $0) }, alias: ownAlias)
+        let base = Origin(base: ReferenceTarget.base(ofEntry: fullURL), alias: ownAlias)
         var unresolved: [String] = []
         Self.rewrite(&resource) { text, name, isName in
             if name == "reference" { return resolved(reference: text, base: base, &unresolved) }
@@ -264,14 +265,6 @@ package struct ReferenceResolver: Sendable {
         rewrite(&resource) { text, name, isName in
             name == "reference" ? references[text] : name == "url" && !isName ? urls[text] : nil
         }
-    }
-
-    /// `http://server/base/` of `http://server/base/Type/id`.
-    package static func base(of fullURL: String) -> String? {
-        guard fullURL.hasPrefix("http://") || fullURL.hasPrefix("https://") else { return nil }
-        let parts = fullURL.split(separator: "/", omittingEmptySubsequences: false)
-        guard parts.count >= 5, ResourceType.exists(parts[parts.count - 2]) else { return nil }
-        return parts.dropLast(2).joined(separator: "/") + "/"
     }
 
     private static func isURN(_ text: String) -> Bool {

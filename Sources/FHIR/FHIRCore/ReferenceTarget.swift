@@ -26,6 +26,26 @@ package enum ReferenceTarget: Equatable, Sendable {
         }
     }
 
+    /// `http://server/base/` of a RESTful `fullUrl`. Its id need not be valid, because a transaction may replace it.
+    package static func base(ofEntry fullURL: String?) -> String? {
+        guard let fullURL, let slash: String.Index = fullURL.utf8.lastIndex(of: UInt8(ascii: "/")),
+            case .absolute(let base, _, _, _) = ReferenceTarget(fullURL[...slash] + "0")
+        else { return nil }
+        return base
+    }
+
+    /// The `fullUrl` and version of the entry that a reference names (R4 "Bundle", "Resolving references in Bundles").
+    ///
+    /// - Parameter base: of the referring entry. Without it, a relative reference stays relative.
+    package static func entry(named text: String, base: String?) -> (url: String, version: String?)
+    {
+        switch ReferenceTarget(text) {
+        case .relative(let type, let id, let version): ("\(base ?? "")\(type)/\(id)", version)
+        case .absolute(let base, let type, let id, let version): ("\(base)\(type)/\(id)", version)
+        default: (text, nil)
+        }
+    }
+
     private static func parse(_ bytes: UTF8Bytes) -> ReferenceTarget {
         let end: Int = bytes.firstIndex { !$0.isLetter } ?? bytes.count
         // Most references are `Type/id`, which needs one pass.

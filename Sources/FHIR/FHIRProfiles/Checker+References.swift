@@ -34,7 +34,7 @@ extension Checker {
     /// Finds a contained resource or an entry of the enclosing Bundle (R4 "Bundle", "Resolving
     /// references in Bundles"). Stored resources are not read.
     func resolve(_ node: FHIRNode) throws -> FHIRNode? {
-        guard var text = (node.json["reference"] ?? node.json).string,
+        guard let text = (node.json["reference"] ?? node.json).string,
             var resource = node.enclosingResource
         else { return nil }
         if resource.property?.element.name == "contained" { resource = resource.parent ?? resource }
@@ -43,15 +43,8 @@ extension Checker {
         guard let entry = resource.parent, entry.type.name == "Bundle.entry",
             let bundle = entry.parent
         else { return nil }
-        switch ReferenceTarget(text) {
-        case .relative(let type, let id, _):
-            let own = ReferenceTarget(entry.json["fullUrl"]?.string ?? "")
-            guard case .absolute(let base, _, _, _) = own else { return nil }
-            text = "\(base)\(type)/\(id)"
-        case .absolute(let base, let type, let id, _): text = "\(base)\(type)/\(id)"
-        default: break
-        }
-        return try index(of: bundle)[text]
+        let base: String? = ReferenceTarget.base(ofEntry: entry.json["fullUrl"]?.string)
+        return try index(of: bundle)[ReferenceTarget.entry(named: text, base: base).url]
     }
 
     private func index(of resource: FHIRNode) throws -> [String: FHIRNode] {

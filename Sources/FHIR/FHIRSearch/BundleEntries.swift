@@ -24,7 +24,7 @@ struct BundleEntries {
         // The parameters of the Bundle itself select its first entry.
         let entry =
             outward.first { $0.parent === bundle }?.json ?? bundle.json["entry"]?.array?.first
-        base = Self.base(of: entry?["fullUrl"]?.string)
+        base = ReferenceTarget.base(ofEntry: entry?["fullUrl"]?.string)
     }
 
     var count: Int { bundle.json["entry"]?.array?.count ?? 0 }
@@ -37,7 +37,7 @@ struct BundleEntries {
         case .reference(let target):
             let url = base.map { "\($0)\(target.type)/\(target.id)" }
             return first(version: target.version) { fullURL, resource in
-                if let url, Self.base(of: fullURL) != nil { return fullURL == url }
+                if let url, ReferenceTarget.base(ofEntry: fullURL) != nil { return fullURL == url }
                 // R4 gives no meaning to a relative reference without RESTful URLs, but documents
                 // commonly have them.
                 return resource["id"]?.string == target.id
@@ -61,12 +61,5 @@ struct BundleEntries {
             }
         }
         return nil
-    }
-
-    private static func base(of fullURL: String?) -> String? {
-        guard let fullURL, case .absolute(let base, _, _, _) = ReferenceTarget(fullURL) else {
-            return nil
-        }
-        return base
     }
 }

@@ -30,12 +30,8 @@ struct BundleScope {
 
     mutating func enter(entry: JSONObject) {
         entriesEntered += 1
-        base = nil
-        if case .absolute(let base, _, _, _) = entry["fullUrl"]?.string.map(ReferenceTarget.init),
-            base.utf8.count <= Self.baseBytesMax
-        {
-            self.base = base
-        }
+        base = ReferenceTarget.base(ofEntry: entry["fullUrl"]?.string)
+        if base?.utf8.count ?? 0 > Self.baseBytesMax { base = nil }
     }
 
     func entry(fullURL: String) -> JSONValue? { resources[fullURL] }
@@ -43,13 +39,9 @@ struct BundleScope {
     /// Of the entry that a link names, whatever its version or fragment.
     func fullURL(of link: Substring) -> String? {
         guard link.utf8.count <= Self.baseBytesMax else { return nil }
-        let text = String(link.prefix { $0 != "#" })
-        let url: String =
-            switch ReferenceTarget(text) {
-            case .relative(let type, let id, _): "\(base ?? "")\(type)/\(id)"
-            case .absolute(let base, let type, let id, _): "\(base)\(type)/\(id)"
-            default: text
-            }
+        let url: String = ReferenceTarget.entry(
+            named: String(link.prefix { $0 != "#" }), base: base
+        ).url
         return resources[url] == nil ? nil : url
     }
 

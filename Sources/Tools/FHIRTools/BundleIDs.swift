@@ -76,7 +76,7 @@ struct BundleIDs {
             }
         }
         for (index, entry) in entries.enumerated() {
-            let base = entry["fullUrl"]?.string.flatMap(ReferenceResolver.base(of:)) ?? ""
+            let base = ReferenceTarget.base(ofEntry: entry["fullUrl"]?.string) ?? ""
             var (found, aliases) = ([String: Int](), Set<String>())
             for link in ReferenceResolver.links(in: resource(index)) {
                 let name = ReferenceResolver.unversioned(link.text)

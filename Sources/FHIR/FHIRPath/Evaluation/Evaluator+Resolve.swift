@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSchema
 import JSON
 
@@ -31,24 +32,13 @@ extension Evaluator {
     private mutating func find(
         _ reference: String, in bundle: FHIRNode, from sourceURL: String?
     ) throws(FHIRPathError) -> FHIRNode? {
-        var parts = reference.split(separator: "/", omittingEmptySubsequences: false)
-        var version: JSONValue?
-        if parts.count >= 4, parts[parts.count - 2] == "_history" {
-            version = .string(String(parts[parts.count - 1]))
-            parts.removeLast(2)
-        }
-        if !reference.contains(":") {
-            // A relative reference has the base of the RESTful fullUrl of its own entry.
-            guard let sourceURL, sourceURL.hasPrefix("http") else { return nil }
-            try budget.charge(sourceURL.utf8.count / 4)
-            parts =
-                sourceURL.split(separator: "/", omittingEmptySubsequences: false).dropLast(2)
-                + parts
-        }
-        let entries = try items(named: parts.joined(separator: "/"), in: bundle)
+        try budget.charge((sourceURL?.utf8.count ?? 0) / 4)
+        let (url, version): (String, String?) = ReferenceTarget.entry(
+            named: reference, base: ReferenceTarget.base(ofEntry: sourceURL))
+        let entries = try items(named: url, in: bundle)
         try budget.charge(entries.count)
         let entry = entries.first {
-            version == nil || $0.json["resource"]?["meta"]?["versionId"] == version
+            version == nil || $0.json["resource"]?["meta"]?["versionId"]?.string == version
         }
         return entry?.node?.children(named: "resource").first?.node
     }

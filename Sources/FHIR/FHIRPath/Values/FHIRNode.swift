@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSchema
 import JSON
 
@@ -38,13 +39,9 @@ package final class FHIRNode: Sendable {
     /// A resource with only the type and id that a reference such as `Patient/7/_history/2` names.
     /// As the result of the `resolve` hook, it decides `resolve() is Patient` without a read.
     package static func placeholder(forReference reference: String) -> FHIRNode? {
-        var parts = reference.prefix { $0 != "|" && $0 != "?" }.split(separator: "/")
-        if parts.count >= 4, parts[parts.count - 2] == "_history" { parts.removeLast(2) }
-        guard let id = parts.popLast(), let type = parts.last else { return nil }
-        return FHIRNode(resource: [
-            "resourceType": .string(String(type)), "id": .string(String(id)),
-        ]
-        )
+        ResourceURL(reference).flatMap {
+            FHIRNode(resource: ["resourceType": .string($0.type), "id": .string($0.id)])
+        }
     }
 
     private static func type(of json: JSONValue) -> TypeDefinition? {

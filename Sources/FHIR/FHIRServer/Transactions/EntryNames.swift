@@ -69,7 +69,7 @@ struct EntryNames: Sendable {
         guard !entries.isEmpty, !entry.isRead else { return }
         var others = dependencies(of: entry)
         if case .json(let resource) = entry.request.body {
-            let base = entry.fullURL.flatMap(ReferenceResolver.base(of:)) ?? ""
+            let base = ReferenceTarget.base(ofEntry: entry.fullURL) ?? ""
             for link in ReferenceResolver.links(in: resource) {
                 let text = ReferenceResolver.unversioned(link.text)
                 others.formUnion((entries[text] ?? []) + (entries[base + text] ?? []))
