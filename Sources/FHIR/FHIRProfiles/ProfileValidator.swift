@@ -16,6 +16,8 @@ package struct ProfileValidator {
     package var checksAllExtensions = true
     /// The time for `now()` and `today()` in constraints. Without it they give a warning.
     package var now: Temporal?
+    /// By type, the profiles that are requested for each resource, at any depth.
+    package var required: (String) -> [String] = { _ in [] }
 
     package init(source: any DefinitionSource, cache: ProfileCache = ProfileCache()) {
         profiles = Profiles(source: source, cache: cache)
@@ -75,7 +77,9 @@ package struct ProfileValidator {
             var checksExtensions = isInProfile
             try checker.charge()
             if node.type.kind == .resource,
-                try checker.checkProfiles(of: node, requested: node === root ? requested : [])
+                try checker.checkProfiles(
+                    of: node, requested: (node === root ? requested : []) + required(node.type.name)
+                )
             {
                 checksExtensions = true
             }

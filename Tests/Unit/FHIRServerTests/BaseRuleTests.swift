@@ -101,6 +101,28 @@ import Testing
         }
     }
 
+    @Test(arguments: [nil, 3]) func aRequiredProfileHoldsWithinOtherResources(partitions: Int?)
+        async throws
+    {
+        try await withBase(partitions) { admin, _ in
+            try await admin.expect("201 \(guide(Self.required))")
+            for (status, more) in [(422, ""), (201, code)] {
+                let list: String =
+                    "{'resourceType':'List','status':'current','mode':'working','entry':[{'item':{'reference':'#a'}}],'contained':[\(allergy("a", more))]}"
+                let bundles: [String] = [allergy("a", more), list].map {
+                    "{'resourceType':'Bundle','type':'collection','entry':[{'fullUrl':'urn:oid:1.2','resource':\($0)}]}"
+                }
+                for (type, body) in [("List", list)] + bundles.map({ ("Bundle", $0) }) {
+                    try await admin.expect("\(status) POST \(type) \(body)")
+                    let outcome = try await admin.run("POST \(type)/$validate \(body)")
+                    #expect(
+                        (outcome.body["issue"]?.array?.first?["severity"] == "error")
+                            == (status == 422))
+                }
+            }
+        }
+    }
+
     @Test(arguments: [nil, 3]) func aRequiredProfileCannotBeRemoved(partitions: Int?) async throws {
         func derived(_ id: String) -> String {
             Self.profile.replacing("/coded", with: "/\(id)").replacing(

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
@@ -67,6 +68,13 @@ package struct BaseRules: Equatable, Sendable {
         Set(all.filter { $0.type == type }.compactMap(\.profile)).sorted()
     }
 
+    /// Of the resource, and of the resources within it.
+    func profiles(within resource: JSONObject) -> [String] {
+        guard !all.isEmpty else { return [] }
+        let found: [JSONObject] = Filing.resources(in: .object(resource), of: Set(all.map(\.type)))
+        return Set(found.compactMap { $0["resourceType"]?.string }).sorted().flatMap(profiles(of:))
+    }
+
     package func isOwned(_ type: String) -> Bool {
         all.contains { $0.type == type && $0.profile == nil }
     }
@@ -75,7 +83,7 @@ package struct BaseRules: Equatable, Sendable {
         all.contains { rule in
             writes.resources.contains { $0.type == rule.type }
                 || writes.deletions.contains { ResourceKey($0)?.type == rule.type }
-        }
+        } || writes.resources.contains { !profiles(within: $0.tree).isEmpty }
     }
 
     func after(_ writes: WriteSet) -> BaseRules {

@@ -28,6 +28,13 @@ extension KeptResource {
         !hasNewID && (isEdit || keepsLabels || SubscriptionSecrets.hasMask(tree))
     }
 
+    func editsOnlyMeta(of stored: JSONObject?) -> Bool {
+        guard isEdit, let stored else { return false }
+        return (stored.members + tree.members).allSatisfy {
+            $0.name == "meta" || stored[$0.name] == tree[$0.name]
+        }
+    }
+
     /// Rejects the result of `_elements` or `_summary`, which would replace the whole resource with a part.
     func checkWhole(replacing stored: JSONObject?) throws(FHIRFailure) {
         guard Self.isSubsetted(tree), !(isEdit && stored.map(Self.isSubsetted) == true) else {

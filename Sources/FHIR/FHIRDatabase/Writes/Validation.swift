@@ -110,17 +110,16 @@ package struct Validation: Sendable {
     func validate(_ resources: [KeptResource], against rules: BaseRules, base: String)
         async throws(FHIRFailure) -> [Bytes: Findings]
     {
-        let bound: [KeptResource] = resources.filter { !rules.profiles(of: $0.type).isEmpty }
+        let bound: [KeptResource] = resources.filter { !rules.profiles(within: $0.tree).isEmpty }
         guard !bound.isEmpty else { return [:] }
         let budget: ValidationBudget = self.budget
         let found: [Findings] = try await db.asServer(.writeCheck).withView(base: base) { view in
-            let validator: ProfileValidator = try Definitions(db).profileValidator(view)
+            var validator: ProfileValidator = try Definitions(db).profileValidator(view)
+            validator.required = rules.profiles(of:)
             return try bound.map { resource -> Findings in
                 // A resource that is older than the rule must still be able to get a security label.
-                if resource.isEdit, let stored = try view.resource(resource.key)?.tree,
-                    (stored.members + resource.tree.members).allSatisfy({
-                        $0.name == "meta" || stored[$0.name] == resource.tree[$0.name]
-                    })
+                if try resource.isEdit
+                    && resource.editsOnlyMeta(of: view.resource(resource.key)?.tree)
                 {
                     return []
                 }
@@ -129,15 +128,12 @@ package struct Validation: Sendable {
                 let basic: Findings =
                     db.settings.validation == .strict
                     ? [] : Self.validator.validate(tree, warnings: false, budget: budget).issues
-                return try basic
-                    + validator.validate(
-                        tree, profiles: rules.profiles(of: resource.type), budget: budget
-                    ).issues
+                return try basic + validator.validate(tree, budget: budget).issues
             }
         }
         for (resource, issues) in zip(bound, found) {
             try reject(
-                resource, issues, byProfile: true, required: rules.profiles(of: resource.type))
+                resource, issues, byProfile: true, required: rules.profiles(within: resource.tree))
         }
         return Dictionary(zip(bound.map(\.key), found)) { $1 }
     }

@@ -60,12 +60,15 @@ package final class Filing: Sendable {
 
     /// The resource itself if it describes a person, and the people that it contains or bundles.
     package var people: [JSONObject] {
-        func people(in json: JSONValue) -> [JSONObject] {
-            guard let object = json.object else { return json.array?.flatMap(people) ?? [] }
-            return (Self.personTypes.contains(object["resourceType"]?.string ?? "") ? [object] : [])
-                + Self.nesting.compactMap { object[$0] }.flatMap(people)
-        }
-        return people(in: .object(tree))
+        Self.resources(in: .object(tree), of: Self.personTypes)
+    }
+
+    /// The resource and those that it holds at any depth, if they have one of the types.
+    package static func resources(in json: JSONValue, of types: Set<String>) -> [JSONObject] {
+        func inner(_ json: JSONValue) -> [JSONObject] { resources(in: json, of: types) }
+        guard let object = json.object else { return json.array?.flatMap(inner) ?? [] }
+        return (types.contains(object["resourceType"]?.string ?? "") ? [object] : [])
+            + nesting.compactMap { object[$0] }.flatMap(inner)
     }
 
     /// The elements through which one resource can hold another.

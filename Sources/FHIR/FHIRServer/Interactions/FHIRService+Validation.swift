@@ -57,10 +57,9 @@ extension FHIRService {
                         .error, .value, at: "\(call.type ?? "Resource").id",
                         "An update needs the id of its URL."))
             }
-            let required: [String] = try view.rules().profiles(
-                of: resource["resourceType"]?.string ?? "")
-            let more = try view.profileValidator()
-                .validate(resource, profiles: profiles + required, budget: budget).issues
+            var validator = try view.profileValidator()
+            validator.required = try view.rules().profiles(of:)
+            let more = try validator.validate(resource, profiles: profiles, budget: budget).issues
             issues += more.filter { $0.code != .tooCostly || !issues.contains($0) }
             issues += try view.profileValidator().checkImpliedRules(
                 resource, budget: budget
