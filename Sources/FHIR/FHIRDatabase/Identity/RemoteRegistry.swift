@@ -62,7 +62,11 @@ struct RemoteRegistry: Sendable {
             return try await partitioned.replica.run(call)
         }.known
         // A registration is not witnessed, so a replica may lack it.
-        guard call.plain.numbers.allSatisfy({ (found[$0] ?? nil) != nil }) else { throw failure }
+        guard
+            call.plain.numbers.allSatisfy({
+                (found[$0] ?? nil) != nil || $0 == PatientRecords.probedNumber
+            })
+        else { throw failure }
         return found
     }
 
@@ -134,7 +138,8 @@ struct IdentityCall: PartitionCall {
     {
         // One moment of all partitions would need their leaders. Each that has one is still read linearizably.
         try await db.withView(linearizable: !db.usesWitness, isOptimistic: true) { view in
-            try numbers.reduce(into: RegistryReads.Known()) { known, number in
+            try view.patientRecords.completeProbe(among: numbers)
+            return try numbers.reduce(into: RegistryReads.Known()) { known, number in
                 var identity = try view.patientRecords.identity(ofPatient: number)
                 identity?.versions = []
                 if withDetails {

@@ -123,8 +123,16 @@ extension PatientRecords {
         _ = try identity(ofNumber: Self.probedNumber)
     }
 
-    /// Any valid number serves.
-    private static let probedNumber: String = "9999999999"
+    /// In the registry's base: makes that probe need every partition, since a match could need any.
+    package func completeProbe(among numbers: [String]) throws {
+        guard let layout = view.partitions?.layout, numbers.contains(Self.probedNumber) else {
+            return
+        }
+        for number in layout.all { _ = try view.ask(number, .record(IdentityRecord.markerKey)) }
+    }
+
+    /// It is valid, and in the range for tests.
+    package static let probedNumber: String = "9999999999"
     /// Of the Patients whose ids start with a digit.
     private static let sampledIDsMax: Int = 64
 

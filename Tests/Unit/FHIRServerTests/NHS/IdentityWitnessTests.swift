@@ -59,6 +59,20 @@ extension TestBases {
 }
 
 @Suite struct IdentityWitnessTests {
+    @Test(arguments: 0..<4) func noLostPartitionConfirmsAGuess(lost: Int) async throws {
+        try await withWitness(4) { admin, bases, _ in
+            let searches: [String] = ["Leeds", "York"].map {
+                "GET RelatedPerson?address-city=\($0)"
+            }
+            for search in searches { try await admin.with("user/*.rs").expect("200 \(search)") }
+            let store: TestRecordService = bases.furtherReplicas[lost].0
+            store.hasMajority.store(false, ordering: .relaxed)
+            for search in searches { try await admin.with("user/*.rs").expect("200 \(search)") }
+            for _ in 0..<100 { store.fail(.unavailable(reason: "no replica remains")) }
+            for search in searches { try await admin.with("user/*.rs").expect("503 \(search)") }
+        }
+    }
+
     @Test(arguments: counts) func aRemainingReplicaServesEveryAcknowledgedFact(partitions: Int?)
         async throws
     {
