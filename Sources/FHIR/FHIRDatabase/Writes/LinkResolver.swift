@@ -21,6 +21,12 @@ struct LinkResolver: Sendable {
             bases: db.settings.localBases(requestBase) + db.otherNames.urls,
             configured: db.settings.baseURL)
         var matched: [String: Record] = [:]
+        for number in writes.resources.indices
+        where writes.isFromClient && writes.resources[number].tree["contained"] != nil {
+            let resource: KeptResource = writes.resources[number]
+            guard !resource.editsOnlyMeta(of: stored[resource.key]) else { continue }
+            try writes.resources[number].numberContainedPatients()
+        }
         for (number, resource) in writes.resources.enumerated()
         where LocalLinks.mayChange(resource) {
             do throws(FHIRFailure) {
@@ -166,6 +172,21 @@ struct LocalLinks: Sendable {
             }
         }
         return changes
+    }
+}
+
+extension KeptResource {
+    /// - Throws: if a reference and its contained Patient disagree, as after the correction of only one of them.
+    mutating func numberContainedPatients() throws(FHIRFailure) {
+        guard let found = ContainedPatients(in: tree) else { return }
+        if let link: String = found.contradicted {
+            throw located(
+                FHIRFailure(
+                    .brokenRule, .businessRule,
+                    "The reference to \(link.prefix(65)) has an NHS number that this contained Patient lacks. Correct or remove the reference's identifier"
+                ))
+        }
+        if found.numbered != tree { tree = found.numbered }
     }
 }
 

@@ -87,6 +87,7 @@ package struct LoadRules: Sendable {
         guard open.isEmpty else { throw Unresolved(links: try open.map(Self.link)) }
         changes.references.merge(resolved) { $1 }
         changes.apply(to: &resource)
+        try resource.numberContainedPatients()
         if mode != .off { try validate(.object(resource.tree), warn) }
         if type == "Patient" {
             for text in patientWarnings(id, resource.tree) { warn(Warning(text: text)) }

@@ -63,7 +63,8 @@ enum MigratedForm {
 
     /// Without the parts that a server sets or hides.
     static func comparable(_ sent: JSONValue) -> JSONValue {
-        let resource = AttachmentGaps.withoutMarkers(sent)
+        let numbered: JSONObject? = sent.object.flatMap(ContainedPatients.init)?.numbered
+        let resource = AttachmentGaps.withoutMarkers(numbered.map(JSONValue.object) ?? sent)
         // A read adds these notices, and a history does not.
         let tags: [JSONValue] = (resource["meta"]?["tag"]?.array ?? []).filter {
             $0["system"]?.string != RecoveryHold.tagSystem
