@@ -278,7 +278,8 @@ import Testing
                 422 POST DocumentReference \(Self.letter("s", "Binary/x?a"))
                 """)
             try await author.store("DocumentReference/x \(Self.content("Binary/x"))")
-            try await other.store("DocumentReference/y \(Self.content("Binary/y"))")
+            try await (stage == .levelFive ? other : author).store(
+                "DocumentReference/y \(Self.content("Binary/y"))")
             for reader in [other, app] {
                 try await reader.expect("200 GET Binary/x\n200 GET Binary/y")
             }
@@ -356,6 +357,84 @@ import Testing
             try await admin.with("user/*.cruds spine/restricted").expect(
                 "201 PUT \(Self.letter("t", "Binary/r", of: "x"))")
             try await app.expect("200 GET Binary/open\n200 GET Binary/r")
+        }
+    }
+
+    private static func context(_ reference: String) -> String {
+        ",'securityContext':{'reference':'\(reference)'}"
+    }
+
+    @Test(arguments: [nil, 4]) func anOverwriteSharesNoEarlierVersion(partitions: Int?) async throws
+    {
+        try await withLetters([], partitions) { admin, _ in
+            let author: FHIRClient = admin.with("user/*.cruds", actor: "author")
+            let filer: FHIRClient = admin.with(
+                "system/DocumentReference.cu system/Binary.cud", actor: "filer")
+            try await admin.store("Patient/x")
+            try await author.store(
+                "Binary/a\nDocumentReference/a \(Self.content("Binary/a"))\nBinary/b \(Self.filed)")
+            let (overwrite, link): (String, String) = (
+                "PUT Binary/a \(Self.binary("a"))", "PUT \(Self.letter("s", "Binary/a", of: "x"))"
+            )
+            try await filer.expect(
+                """
+                403 POST / \(bundleText("transaction", overwrite, link))
+                403 PUT Binary/a \(Self.binary("a", Self.context("Patient/x")))
+                204 DELETE Binary/a
+                403 \(link)
+                201 \(overwrite)
+                200 \(overwrite)
+                403 \(link)
+                403 PUT Binary/a \(Self.binary("a", Self.context("Patient/x")))
+                201 PUT \(Self.letter("same", "Binary/a", of: "u"))
+                201 PUT \(Self.letter("t", "Binary/b", of: "x"))
+                201 PUT Binary/own \(Self.binary("own"))
+                200 PUT Binary/own \(Self.binary("own", "," + Self.filed))
+                """)
+            let removal: String = "PATCH Binary/b [{'op':'remove','path':'/securityContext'}]"
+            try await author.expect("403 \(removal)")
+            #expect(try await admin.with("patient/*.rs", patient: "x").ids("Binary") == "")
+            try await admin.expect("200 \(removal)")
+        }
+    }
+
+    @Test(arguments: [nil, 4]) func aStrangerCannotSupplyAnAbsentContext(partitions: Int?)
+        async throws
+    {
+        try await withLetters([], partitions) { admin, _ in
+            let author: FHIRClient = admin.with("user/*.cruds", actor: "author")
+            let (other, own, stranger) = (
+                admin.with("user/*.cruds"), admin.with("patient/*.rs", patient: "u"),
+                admin.with("patient/*.rs", patient: "x")
+            )
+            try await admin.store("Patient/x\nDocumentReference/erased \(Self.content("urn:x"))")
+            for id in ["taken", "own", "given", "erased"] {
+                try await author.expect(
+                    "201 PUT Binary/\(id) \(Self.binary(id, Self.context("DocumentReference/" + id)))"
+                )
+            }
+            try await admin.with("spine/expunge", actor: "eraser").expect(
+                "200 POST DocumentReference/erased/$expunge")
+            for id in ["taken", "erased"] {
+                try await other.expect(
+                    """
+                    403 PUT \(Self.letter(id, "Binary/" + id, of: "x"))
+                    201 PUT \(Self.letter(id, "urn:x", of: "x"))
+                    403 PUT \(Self.letter(id, "Binary/" + id, of: "x"))
+                    403 GET Binary/\(id)
+                    """)
+            }
+            #expect(try await stranger.ids("Binary") == "")
+            try await author.expect("201 PUT \(Self.letter("own", "urn:x", of: "u"))")
+            try await other.expect("200 PUT \(Self.letter("own", "urn:y", of: "u"))")
+            try await admin.expect(
+                """
+                201 PUT \(Self.letter("given", "Binary/given", of: "u"))
+                200 PUT \(Self.letter("taken", "urn:x", of: "u"))
+                """)
+            try await own.expect("200 GET Binary/own\n200 GET Binary/given\n403 GET Binary/taken")
+            try await author.expect("200 PUT Binary/taken \(Self.binary("taken"))")
+            try await own.expect("200 GET Binary/taken")
         }
     }
 

@@ -28,6 +28,12 @@ struct IdentityRule: Sendable {
             writes.changesIdentity =
                 stored.map { changesIdentity(writes, over: $0) } ?? !changes.isEmpty
         }
+        for name in writes.deletions.compactMap({ ResourceKey($0) })
+        where PatientRecords.relativeTypes.contains(name.type) && !writes.isRevert
+            && db.clusterLevel >= .six
+        {
+            changes["\(name.type)/\(name.id)"] = .deletion
+        }
         guard !changes.isEmpty else { return }
         guard db.clusterLevel >= .six else { return writes.stopOnceIdentitiesAreRecorded() }
         // A link's target may be created with it.
@@ -47,7 +53,7 @@ struct IdentityRule: Sendable {
         writes.records += found.puts
     }
 
-    /// Stores the records that Patients lack, in a transaction of its own.
+    /// Stores the records that Patients or their relatives lack, in a transaction of its own.
     func store(_ change: IdentityChanges.Change, of ids: [String]) async throws(FHIRFailure) {
         guard db.clusterLevel >= .six else { return }
         let db: Database = db.asServer(.writeCheck).passingHolds
@@ -57,7 +63,7 @@ struct IdentityRule: Sendable {
                     for: Dictionary(ids.map { ($0, change) }) { $1 }, in: view)
                 var writes = WriteSet(compares: found.compares)
                 writes.records = found.puts
-                for key in ids.map({ KeptResource.key("Patient", $0) }) {
+                for key in ids.map(IdentityChanges.key) {
                     writes.compares += Precondition(unchanged: try view.record(key)).compares(key)
                 }
                 return writes

@@ -7,6 +7,47 @@ import RecordModel
 
 /// A link puts a Binary into the record of the linking resource's patient, whose app can then read it.
 extension BinaryRule {
+    private var grant: SMARTGrant {
+        let own: SMARTGrant = db.access.grant
+        return own.isUnrestricted ? db.audit?.admission.grant ?? own : own
+    }
+
+    /// One client acts for many patients, so its name does not show who wrote the Binary.
+    private func isOnlyAuthor(of id: String, _ stored: BinaryProtection, _ records: PatientRecords)
+        throws -> Bool
+    {
+        try actor != nil && grant.patient == nil && !stored.hasSeveralAuthors
+            && records.author(ofBinary: id) == actor
+    }
+
+    /// A `securityContext` decides who reads the versions without one, and keeps unchecked links from having any effect.
+    func checkContext(of binary: KeptResource, replacing last: JSONObject, in view: SearchView)
+        throws
+    {
+        let (old, new): (JSONValue?, JSONValue?) = (
+            last["securityContext"], binary.tree["securityContext"]
+        )
+        guard old != new, grant.patient == nil || !db.isConfined(.update, "Binary"),
+            last.securityContext == nil || last.securityContext != binary.tree.securityContext
+        else { return }
+        let stored = try BinaryProtection(view.record(BinaryProtection.key(binary.id)))
+        let cause: String
+        if new == nil, caller.mode == .enforced, caller.kind != .administrator {
+            cause =
+                "Only an administrator can remove the securityContext of Binary/\(binary.id). Name another instead"
+        } else if try !grant.allowsAll(.read, of: "Binary")
+            && !isOnlyAuthor(of: binary.id, stored, view.patientRecords)
+        {
+            cause =
+                "Another caller has written Binary/\(binary.id). A change of its securityContext needs the scope Binary.r under system/ or user/, without filters"
+        } else {
+            return
+        }
+        var failure: FHIRFailure = .insufficientScope(cause)
+        failure.deniedResource = "Binary/\(binary.id)"
+        throw binary.located(failure)
+    }
+
     /// Refuses a link that gives a patient a Binary which the caller cannot read.
     ///
     /// - Parameter content: the Binary's last one; nil if it has yet to be uploaded.
@@ -14,8 +55,6 @@ extension BinaryRule {
         _ id: String, _ content: JSONObject?, with patients: Set<String>, by linker: KeptResource,
         in view: SearchView
     ) throws {
-        let own: SMARTGrant = db.access.grant
-        let grant: SMARTGrant = own.isUnrestricted ? db.audit?.admission.grant ?? own : own
         let hasScope: Bool = grant.allowsAll(.read, of: "Binary")
         guard !hasScope || caller.mode != .off && caller.kind != .administrator, !patients.isEmpty,
             content?.securityContext?.key != linker.key
@@ -25,13 +64,10 @@ extension BinaryRule {
             content ?? JSONObject(["resourceType": "Binary", "id": .string(id)])
         let stored: BinaryProtection = try records.protection(
             ofBinary: id, versions: [binary], services: [])
-        // One client acts for many patients, so its name does not show who wrote the Binary.
         let isAuthor: Bool =
-            try actor.map {
-                try grant.patient == nil
-                    && (content == nil
-                        ? stored.claimants.contains($0) : records.author(ofBinary: id) == $0)
-            } ?? false
+            try content == nil
+            ? grant.patient == nil && actor.map(stored.claimants.contains) == true
+            : isOnlyAuthor(of: id, stored, records)
         // An author may file a labelled upload, and again for the same patient.
         if isAuthor, stored.subjects.isEmpty || patients.isSubset(of: stored.subjects) { return }
         let policy = PolicyCheck(caller: caller, services: db.services, actor: actor)

@@ -47,7 +47,7 @@ struct BinaryRule: Sendable {
         }
         guard !changes.isEmpty else { return }
         changes = try await withReplacedVersions(changes, &writes).filter {
-            $0.new?.type == "Binary" || gainsContext($0)
+            $0.new?.type == "Binary" || gainsContext($0) || erasesContext($0)
                 || $0.new?.filing.binaryLinks.isEmpty == false
                 || $0.old?.binaryLinks.isEmpty == false
         }
@@ -82,6 +82,12 @@ struct BinaryRule: Sendable {
         change.new?.hasNewID != true && change.label != .unrestricted
             && !Filing.personTypes.contains(ResourceKey(change.key)?.type ?? "")
             && (isErasure || change.label != change.old?.wholeLabel)
+    }
+
+    /// Whether a new resource with its id could take the Binaries that name it into a patient's record.
+    private func erasesContext(_ change: Change) -> Bool {
+        guard isErasure, let type: String = ResourceKey(change.key)?.type else { return false }
+        return type != "Patient" && RecordTypes.filed.contains(type)
     }
 
     /// Reads the stored versions, and pins them.
@@ -146,13 +152,18 @@ struct BinaryRule: Sendable {
         for change in changes {
             if let binary: KeptResource = change.new, binary.type == "Binary" {
                 found[binary.id, default: .init()].formUnion(
-                    try addition(ofWritten: binary, written, in: view))
+                    try addition(ofWritten: binary, written, writes, bases, in: view))
                 continue
             }
-            if gainsContext(change) {
+            if gainsContext(change) || erasesContext(change) {
+                var given = BinaryProtection(
+                    label: gainsContext(change) ? change.label : .unrestricted)
+                if erasesContext(change) {
+                    given.awaited = [String(decoding: change.key, as: UTF8.self)]
+                }
                 do {
                     for id in try view.patientRecords.binaries(inContext: change.key) {
-                        found[id, default: .init()].formUnion(.init(label: change.label))
+                        found[id, default: .init()].formUnion(given)
                     }
                 } catch let error as SearchError where error.kind == .indexing && !isErasure {
                     // A read also takes the label from the context itself.
@@ -165,9 +176,17 @@ struct BinaryRule: Sendable {
             {
                 var given = BinaryProtection(from: linker, services: db.services.owners)
                 let links: [ResourceURL] = linker.binaryLinks
-                for same in try view.patientRecords.linkedPeople(
+                let linked: [Filing]? = try view.patientRecords.linkedPeople(
                     of: links.isEmpty ? [] : [linker.tree], written: written)
+                if linked == nil, let person: KeptResource = change.new, linker.tree == person.tree
                 {
+                    throw person.located(
+                        FHIRFailure(
+                            .brokenRule, .tooCostly,
+                            "The Person's links lead to over \(PatientIdentity.recordsMax) people or \(PatientIdentity.linksMax) levels, so its Binary cannot be protected. Remove some links"
+                        ))
+                }
+                for same in linked ?? [] {
                     given.formUnion(BinaryProtection(from: same, services: []))
                 }
                 given.label = change.label
@@ -183,7 +202,8 @@ struct BinaryRule: Sendable {
                     else { continue }
                     found[link.id, default: .init()].formUnion(given)
                     guard let resource: KeptResource = change.new else { continue }
-                    if written[link.key] == nil, stored != nil || link.isLocal(to: bases),
+                    // A new version does not hide the stored ones from the patient.
+                    if stored != nil || written[link.key] == nil && link.isLocal(to: bases),
                         !old.contains(link) || !given.subjects.isSubset(of: oldSubjects),
                         !writes.isRevert, writes.authors.isEmpty
                     {
@@ -206,15 +226,31 @@ struct BinaryRule: Sendable {
 
     /// The labels of its new and its last context, and the ownership that its author has claimed.
     private func addition(
-        ofWritten binary: KeptResource, _ written: [Bytes: Filing], in view: SearchView
+        ofWritten binary: KeptResource, _ written: [Bytes: Filing], _ writes: WriteSet,
+        _ bases: [String], in view: SearchView
     ) throws -> BinaryProtection {
         var found = BinaryProtection(label: try view.protection(byContextOf: binary.tree).label)
         if let context = binary.tree.securityContext, !Filing.personTypes.contains(context.type) {
             found.label = max(found.label, written[context.key]?.wholeLabel ?? .unrestricted)
         }
+        if let context = binary.tree.securityContext, actor != nil, !writes.isRevert,
+            context.type != "Patient", context.type != "Organization", context.isLocal(to: bases)
+        {
+            if try written[context.key] == nil && view.lastContent(of: context.key) == nil {
+                found.awaited = [context.name]
+            } else if try BinaryProtection(view.record(BinaryProtection.key(binary.id))).awaited
+                .contains(context.name)
+            {
+                found.accepted = [context.name]
+            }
+        }
         guard !binary.hasNewID else { return found }
         if let last: JSONObject = try view.lastContent(of: binary.key) {
             found.label = max(found.label, try view.protection(byContextOf: last).label)
+            found.hasSeveralAuthors = try view.patientRecords.author(ofBinary: binary.id) != actor
+            if !writes.isRevert, writes.authors.isEmpty {
+                try checkContext(of: binary, replacing: last, in: view)
+            }
         }
         let claimants: Set<String> = try BinaryProtection(
             view.record(BinaryProtection.key(binary.id))
@@ -249,11 +285,22 @@ struct BinaryRule: Sendable {
             return claim
         }
         let records: PatientRecords = view.patientRecords
-        if try actor != nil && records.author(ofBinary: link.id) == actor
-            || binary.securityContext?.key == linker.key
-        {
-            return owned
+        let isAuthor: Bool = try actor != nil && records.author(ofBinary: link.id) == actor
+        if let context = binary.securityContext, context.key == linker.key {
+            let awaited: Set<String> = try BinaryProtection(
+                view.record(BinaryProtection.key(link.id))
+            ).awaited
+            guard awaited.contains(context.name) else { return owned }
+            if try !isAuthor && writes.authors.isEmpty
+                && (view.record(linker.key) == nil || records.hasStrangersContext(binary, awaited))
+            {
+                try checkUnowned(link.id, by: linker)
+            }
+            var accepting: BinaryProtection = owned
+            accepting.accepted = [context.name]
+            return accepting
         }
+        if isAuthor { return owned }
         // A link to another server may have the same id by chance.
         if caller.mode == .off || caller.kind == .administrator {
             return BinaryProtection(isOwned: isLocal)
@@ -261,12 +308,17 @@ struct BinaryRule: Sendable {
         if try records.protection(ofBinary: link.id, versions: [binary], services: []).isOwned {
             return owned
         }
+        try checkUnowned(link.id, by: linker)
+        return BinaryProtection(isOwned: isLocal)
+    }
+
+    private func checkUnowned(_ id: String, by linker: KeptResource) throws {
+        guard caller.mode != .off, caller.kind != .administrator else { return }
         let facts = RecordPolicy.Facts(isUnowned: true)
         guard RecordPolicy.decide(caller, .read, facts) == .allow else {
-            throw linker.located(RecordPolicy.denial(of: "Binary/\(link.id)", by: .unowned, facts))
+            throw linker.located(RecordPolicy.denial(of: "Binary/\(id)", by: .unowned, facts))
         }
         db.audit?.review?.noteWrite(breaking: [.unowned])
-        return BinaryProtection(isOwned: isLocal)
     }
 }
 
@@ -280,6 +332,7 @@ extension WriteSet {
             let stored = try BinaryProtection(record)
             var merged: BinaryProtection = stored
             merged.formUnion(addition)
+            merged.accepted = []
             guard merged != stored else { continue }
             observed += Precondition(unchanged: record).compares(BinaryProtection.key(id))
             records.append(merged.put(id))
@@ -309,7 +362,9 @@ extension Database {
             try $0.record(BinaryProtection.key(id))
         }
         // A damaged record can be replaced.
-        open.subjects = (try? BinaryProtection(record))?.subjects ?? []
+        if let old = try? BinaryProtection(record) {
+            (open.subjects, open.hasSeveralAuthors) = (old.subjects, old.hasSeveralAuthors)
+        }
         writes.compares = Precondition(unchanged: record).compares(BinaryProtection.key(id))
         writes.records = [open.put(id)]
         audit?.noteWritten(key, nil, RecordUse(.update))

@@ -143,7 +143,12 @@ struct PolicyCheck: Sendable {
             }
         }
         var described: [JSONObject] = versions.flatMap(\.people)
-        let linked: [Filing] = try view.patientRecords.linkedPeople(of: described)
+        guard let linked: [Filing] = try view.patientRecords.linkedPeople(of: described) else {
+            // The links that are not followed may lead to anybody.
+            facts.restriction = .veryRestricted
+            if mayBeMessage { facts.service = try owner(of: filing, in: view) }
+            return facts
+        }
         versions += linked
         described += linked.flatMap(\.people)
         let numbers = Set(described.flatMap(PatientMentions.numbers)).union(

@@ -52,7 +52,9 @@ extension Database {
         let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
         audit?.review?.noteWrite(breaking: broken)
         try await protectBinaries(beforeErasing: key)
-        if type == "Patient" { try await IdentityRule(db: self).store(.erasure, of: [id]) }
+        if Filing.personTypes.contains(type) {
+            try await IdentityRule(db: self).store(.erasure, of: [type == "Patient" ? id : name])
+        }
         let pending: [RecoveryHold] =
             type == "Patient" ? try await separationMarks(forErasing: id) : []
         let count = try await erase(key, marking: pending)

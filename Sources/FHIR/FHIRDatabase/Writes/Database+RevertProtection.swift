@@ -59,7 +59,7 @@ extension Reversion.Protection {
         writes.compares += found.compares.filter { $0.range.lower != key }
         writes.records = found.puts
         if trail.isIdentity {
-            let patient: Bytes = KeptResource.key("Patient", trail.name)
+            let patient: Bytes = IdentityChanges.key(of: trail.name)
             writes.compares += Precondition(unchanged: try view.record(patient)).compares(patient)
         }
         return writes

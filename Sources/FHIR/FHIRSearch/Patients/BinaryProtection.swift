@@ -8,7 +8,7 @@ import RecordStore
 
 /// What protects one Binary: the record `$binary/ID` (docs/formats/fhir-records.md).
 ///
-/// Writes only add to it. It is no part of the Binary, so it also covers an absent one and every version, and a new
+/// Writes only add to it, or accept a context. It is no part of the Binary, so it also covers an absent one and every version, and a new
 /// link copies no content.
 package struct BinaryProtection: Equatable, Sendable {
     package static let prefix: Bytes = Bytes("$binary/".utf8)
@@ -24,6 +24,12 @@ package struct BinaryProtection: Equatable, Sendable {
     package var subjects: Set<String> = []
     /// The callers who linked to it before it existed. It is owned if one of them is its author.
     package var claimants: Set<String> = []
+    /// `Type/id` of its contexts that did not exist. Anybody could create one, for any patient.
+    package var awaited: Set<String> = []
+    /// Only in an addition: the contexts that are no longer awaited.
+    package var accepted: Set<String> = []
+    /// Its author may not know the earlier versions.
+    package var hasSeveralAuthors: Bool = false
 
     package init(isOwned: Bool = false, label: Demographics.Confidentiality = .unrestricted) {
         (self.isOwned, self.label) = (isOwned, label)
@@ -55,6 +61,9 @@ package struct BinaryProtection: Equatable, Sendable {
         if !isWidelyShared { subjects.formUnion(other.subjects) }
         if claimants.count < Self.namesMax { claimants.formUnion(other.claimants) }
         if isOwned { claimants = [] }
+        accepted.formUnion(other.accepted)
+        awaited = awaited.union(other.awaited).subtracting(accepted)
+        hasSeveralAuthors = hasSeveralAuthors || other.hasSeveralAuthors
     }
 
     var isWidelyShared: Bool { subjects.count >= Self.namesMax }
@@ -77,14 +86,16 @@ package struct BinaryProtection: Equatable, Sendable {
         (isOwned, subjects) = (json["owned"] == true, set("subjects"))
         label = json["label"].map { $0 == "R" ? .restricted : .veryRestricted } ?? .unrestricted
         (patients, numbers, claimants) = (set("patients"), set("numbers"), set("claimants"))
+        (awaited, hasSeveralAuthors) = (set("awaited"), json["severalAuthors"] == true)
     }
 
     package func put(_ id: String) -> PutRequest {
         var json = JSONObject(["owned": .bool(isOwned)])
         if label != .unrestricted { json["label"] = label == .restricted ? "R" : "V" }
+        if hasSeveralAuthors { json["severalAuthors"] = true }
         for (name, set) in [
             ("patients", patients), ("numbers", numbers), ("subjects", subjects),
-            ("claimants", claimants),
+            ("claimants", claimants), ("awaited", awaited),
         ]
         where !set.isEmpty {
             json[name] = .array(set.sorted().map { .string($0) })
@@ -114,13 +125,38 @@ extension PatientRecords {
             if !found.claimants.isEmpty, let author: String = try author(ofBinary: id) {
                 found.isOwned = found.claimants.contains(author)
             }
+            if try versions.contains(where: { try hasStrangersContext($0, found.awaited) }) {
+                found.isOwned = false
+            }
             return found
         }
     }
 
-    /// The writer of its newest version; nil if that was written without authentication.
+    /// The writer of its newest content; nil if that was written without authentication.
     package func author(ofBinary id: String) throws -> String? {
-        try newest { try $0.lastVersion(of: Bytes("Binary/\(id)".utf8))?.authorship.author }
+        try lastPut(Bytes("Binary/\(id)".utf8))?.authorship.author
+    }
+
+    private func lastPut(_ key: Bytes) throws -> RecordVersion? {
+        try newest { (view: SearchView) throws -> RecordVersion? in
+            guard let last: RecordVersion = try view.lastVersion(of: key) else { return nil }
+            return try last.content == nil
+                ? view.lastVersion(of: key, before: last.modRevision) : last
+        }
+    }
+
+    /// Whether an awaited `securityContext` has been stored, and the Binary's author has neither created nor last changed it.
+    package func hasStrangersContext(_ binary: JSONObject, _ awaited: Set<String>) throws -> Bool {
+        guard !awaited.isEmpty, let context: ResourceURL = binary.securityContext,
+            awaited.contains(context.name), let last: RecordVersion = try lastPut(context.key),
+            let created: Revision = last.content?.createRevision
+        else { return false }
+        let author: String? = try author(ofBinary: binary["id"]?.string ?? "")
+        return try last.authorship.author != author
+            && newest {
+                try $0.lastVersion(of: context.key, before: Revision(created.rawValue + 1))
+            }
+            .map { $0.content != nil && $0.authorship.author == author } != true
     }
 
     /// The ids and NHS numbers of the person whom one of the `subjects` names.
@@ -164,11 +200,15 @@ extension SearchView {
                     != nil)
         }
         if Filing.personTypes.contains(context.type) { return BinaryProtection(isOwned: true) }
-        guard let target = try lastContent(at: "\(context.type)/\(context.id)") else {
+        guard let target = try lastContent(at: context.name) else {
             return BinaryProtection()
         }
         return BinaryProtection(isOwned: context.base == nil, label: Filing(target.tree).wholeLabel)
     }
+}
+
+extension ResourceURL {
+    package var name: String { "\(type)/\(id)" }
 }
 
 extension JSONObject {

@@ -37,12 +37,12 @@ package struct IdentityChanges {
     private var targets: Set<String> = []
 
     /// - Parameters:
-    ///   - changes: by the Patient's id.
+    ///   - changes: by the Patient's id, or by the `Type/id` of a relative that is removed.
     ///   - view: of the present, without confinement.
     package static func writes(for changes: [String: Change], in view: SearchView) throws -> Writes
     {
         try view.prefetch(
-            changes.keys.flatMap { [SearchView.patientKey($0), IdentityRecord.key($0)] })
+            changes.keys.flatMap { [key(of: $0), IdentityRecord.key($0)] })
         var plan = IdentityChanges(view: view)
         let ids: [String] = changes.keys.sorted()
         for id in ids { try plan.apply(changes[id] ?? .repair, to: id) }
@@ -67,7 +67,23 @@ package struct IdentityChanges {
         return writes
     }
 
+    /// The key of the resource whose record has this name.
+    package static func key(of name: String) -> Bytes {
+        name.utf8.contains(UInt8(ascii: "/")) ? Bytes(name.utf8) : SearchView.patientKey(name)
+    }
+
+    private mutating func apply(_ change: Change, toRelative name: String) throws {
+        let facts: JSONObject? =
+            switch change {
+            case .restored(let earlier): try earlier.facts ?? record(name).facts
+            case .erasure: try view.patientRecords.remains(ofRelative: name, isErasure: true)
+            default: try view.patientRecords.remains(ofRelative: name, isErasure: false)
+            }
+        try edit(name) { $0.facts = facts }
+    }
+
     private mutating func apply(_ change: Change, to id: String) throws {
+        guard !id.utf8.contains(UInt8(ascii: "/")) else { return try apply(change, toRelative: id) }
         let live: Record? = try view.record(SearchView.patientKey(id))
         // A damaged Patient can be replaced or removed. Its record has the last facts that could be read.
         let tree: JSONObject? = live.flatMap {
@@ -76,11 +92,14 @@ package struct IdentityChanges {
         // The stored version comes first, because it may have no record yet.
         if let tree { try set(id, to: tree) }
         switch change {
-        case .put(let content): try set(id, to: content)
+        case .put(let content):
+            try set(id, to: content)
+            if try !record(id).numbers.isEmpty { try Self.checkNumbers(of: content, id) }
         case .deletion, .erasure:
             for number in try record(id).numbers where try !counts(id, for: number) {
                 try edit(number) { $0.claimants.remove(id) }
             }
+            if let tree, try !record(id).numbers.isEmpty { try Self.checkNumbers(of: tree, id) }
             guard case .deletion = change else { return try releaseNumbers(of: id) }
             guard let tree else { return }
             let records: PatientRecords = view.patientRecords
@@ -88,6 +107,15 @@ package struct IdentityChanges {
                 try records.hasRegisteredPatients() && counts(id, for: $0)
             }
             if try !held.isEmpty && records.mayHaveReferrers(SearchView.patientKey(id)) {
+                try Self.checkNumbers(of: tree, id)
+                for number in held {
+                    let others: Set<String> = try record(number).claimants.subtracting([id])
+                    guard others.count >= PatientIdentity.recordsMax else { continue }
+                    throw SearchError(
+                        .tooCostly,
+                        "\(others.count) deleted, merged or restricted Patients have the NHS number of Patient/\(id), whose records it could no longer find. Correct or remove the number first"
+                    )
+                }
                 try keep(held, of: id)
             }
         case .revertedCreation:
@@ -167,16 +195,25 @@ package struct IdentityChanges {
         where try !isRestricted || !counts(id, for: number) {
             try edit(number) { $0.claimants.remove(id) }
         }
-        for number in new.numbers
-        where try record(number).claimants.count < PatientIdentity.recordsMax {
-            try edit(number) { $0.claimants.insert(id) }
-        }
+        // A restriction must not be refused because others have the number too.
+        for number in new.numbers { try edit(number) { $0.claimants.insert(id) } }
+    }
+
+    /// A record has a limited number of them, and the rest count only while the Patient exists.
+    private static func checkNumbers(of patient: JSONObject, _ id: String) throws {
+        guard
+            PatientMentions.numbers(of: patient).subtracting([id]).count
+                > PatientIdentity.recordsMax
+        else { return }
+        throw SearchError(
+            .tooCostly,
+            "Patient/\(id) has more than \(PatientIdentity.recordsMax) NHS numbers. Remove the wrong ones first"
+        )
     }
 
     /// Lets the numbers lead to the id of a deleted Patient.
     private mutating func keep(_ numbers: Set<String>, of id: String) throws {
-        for number in numbers.sorted().prefix(PatientIdentity.recordsMax)
-        where try record(number).claimants.count < PatientIdentity.recordsMax {
+        for number in numbers {
             try edit(id) { $0.numbers.insert(number) }
             try edit(number) { $0.claimants.insert(id) }
         }

@@ -203,32 +203,6 @@ extension PatientRecords {
         return people.map(\.restriction).max() ?? .unrestricted
     }
 
-    /// The RelatedPersons and Persons that the Persons among `people` are, by their links and those links' own. A deleted
-    /// one counts by its last content, and a link counts under any base URL.
-    ///
-    /// - Parameter written: by key, the resources that are about to be stored.
-    package func linkedPeople(of people: [JSONObject], written: [Bytes: Filing] = [:]) throws
-        -> [Filing]
-    {
-        var (pending, seen, found): ([JSONObject], Set<Bytes>, [Filing]) = (people, [], [])
-        while let person = pending.popLast() {
-            guard person.has("resourceType", equalTo: "Person") else { continue }
-            for link in person["link"]?.array ?? [] {
-                guard let url = link["target"]?["reference"]?.string.flatMap(ResourceURL.init),
-                    url.type == "RelatedPerson" || url.type == "Person",
-                    seen.insert(url.key).inserted,
-                    let target: Filing = try written[url.key]
-                        ?? newest({ try $0.lastContent(at: "\(url.type)/\(url.id)") }).map({
-                            Filing($0.tree)
-                        })
-                else { continue }
-                found.append(target)
-                pending.append(target.tree)
-            }
-        }
-        return found
-    }
-
     /// The Patients for which a token with this NHS number may stand. A former number leads to the survivor.
     package func patients(ofToken number: String) throws -> Set<String> {
         // The records under an invalidated number may be another person's.

@@ -382,6 +382,32 @@ private func searches(for number: String) -> [String] {
         }
     }
 
+    @Test(arguments: layouts) func aContainedPatientsOwnNumberCounts(layout: ServiceLayout)
+        async throws
+    {
+        try await Site.run(layout) { site in
+            try await site.store(
+                "AllergyIntolerance/a",
+                "'patient':{'reference':'#p'},'contained':[{'resourceType':'Patient','id':'p',\(identifier(former))}]"
+            )
+            try await site.merge()
+            for query in searches(for: current) {
+                #expect(try await site.ids(query) == ["a"], "\(query)")
+            }
+            #expect(try await site.ids("AllergyIntolerance", as: site.login(current)) == ["a"])
+            // The correction of only the Patient would leave the allergy in the wrong record.
+            let correction: String =
+                "{'op':'replace','path':'/contained/0/identifier/0/value','value':'\(stranger)'}"
+            try await site.admin.expect(
+                """
+                422 PATCH \(site.url)AllergyIntolerance/a [\(correction)]
+                200 PATCH \(site.url)AllergyIntolerance/a [\(correction),{'op':'remove','path':'/patient/identifier'}]
+                """)
+            #expect(try await site.ids("AllergyIntolerance?patient=\(current)") == [])
+            #expect(try await site.ids("AllergyIntolerance?patient=\(stranger)") == ["a"])
+        }
+    }
+
     @Test(arguments: layouts) func aPersonIsRedactedWithTheRelativeThatItIs(layout: ServiceLayout)
         async throws
     {
@@ -406,9 +432,10 @@ private func searches(for number: String) -> [String] {
             try await site.label("R")
             let included: String = "RelatedPerson?patient=\(current)&_revinclude=Person:link"
             #expect(try await site.ids(included) == ["+near", "mum"])
-            for isDeleted in [false, true] {
-                if isDeleted {
-                    try await site.admin.expect("204 DELETE \(site.url)RelatedPerson/mum")
+            for removal in ["", "204 DELETE @", "200 POST @/$expunge"] {
+                if !removal.isEmpty {
+                    try await site.admin.with("system/*.cruds spine/expunge").expect(
+                        removal.replacing("@", with: site.url + "RelatedPerson/mum"))
                 }
                 #expect(try await site.ids("Person?address-city=York") == ["open"])
                 for path in [included, "Person/near", "Person/far", "Person/near/_history"] {

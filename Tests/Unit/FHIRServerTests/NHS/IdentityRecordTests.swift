@@ -393,6 +393,72 @@ private struct Site {
         }
     }
 
+    private func person(_ id: String, _ targets: [String]) -> String {
+        let links: String = targets.map { "{'target':{'reference':'\($0)'}}" }.joined(
+            separator: ",")
+        return "Person/\(id) 'address':[{'city':'Leeds'}],'link':[\(links)]"
+    }
+
+    @Test(arguments: counts) func anErasedRelativeLeavesALinkOnlyWhileItServes(partitions: Int?)
+        async throws
+    {
+        try await Site.run(partitions) { site in
+            let relative: String = "RelatedPerson/r\(current)"
+            try await site.admin.store(person("p", [relative]))
+            for number in [former, current] {
+                _ = try await site.db.expunge("RelatedPerson", "r\(number)")
+            }
+            #expect(try site.record("RelatedPerson/r\(former)") == nil)
+            #expect(try await site.locates("Person/p"))
+            try await site.admin.store("Patient/\(current) \(label("R"))")
+            #expect(try await !site.locates("Person/p"))
+            try await site.admin.expect(
+                """
+                200 PATCH Patient/\(current) [{'op':'remove','path':'/meta/security'}]
+                204 DELETE Person/p
+                """)
+            _ = try? await site.db.expunge("RelatedPerson", "r\(current)")
+            #expect(try site.record(relative)?.value == Bytes("{}".utf8))
+        }
+    }
+
+    @Test func aPersonWithTooManyLinksIsRedacted() async throws {
+        try await Site.run(nil) { site in
+            let wide: [String] = (0...100).map { "RelatedPerson/w\($0)" }
+            let chain: [String] = (0...10).map { person("c\($0)", ["Person/c\($0 + 1)"]) }
+            try await site.admin.store(
+                (chain + [person("wide", wide), person("full", Array(wide.dropLast()))]).joined(
+                    separator: "\n"))
+            for (id, isShown) in [("c0", false), ("c1", true), ("wide", false), ("full", true)] {
+                #expect(try await site.locates("Person/\(id)") == isShown, "\(id)")
+            }
+        }
+    }
+
+    @Test func noClaimOnANumberIsDropped() async throws {
+        try await Site.run(nil) { site in
+            for number in 0...100 {
+                try await site.admin.store(
+                    "Patient/p\(number) \(identifier(other))\nFlag/f\(number) 'subject':{'reference':'Patient/p\(number)'}"
+                )
+                let reply = try await site.admin.run("DELETE Patient/p\(number)")
+                #expect(number < 100 ? reply.status == 204 : reply.says("remove the number first"))
+            }
+            try await site.admin.store(
+                """
+                Patient/p100 \(identifier(other)),\(label("R"))
+                RelatedPerson/mum 'patient':{'identifier':{'system':'\(system)','value':'\(other)'}},'address':[{'city':'Leeds'}]
+                """)
+            try await site.remove("p100", by: .expunge)
+            #expect(try await !site.locates("RelatedPerson/mum"))
+            let many: String = (0...100).map { "{'system':'\(system)','value':'n\($0)'}" }.joined(
+                separator: ",")
+            let reply = try await site.admin.run(
+                put("many", "\(label("R")),'identifier':[\(many)]"))
+            #expect(reply.says("more than 100 NHS numbers"))
+        }
+    }
+
     @Test func anUnreadableRecordDisclosesNothing() async throws {
         try await Site.run(nil) { site in
             let damage = PutRequest(key: IdentityRecord.prefix + current.utf8, value: [0])
