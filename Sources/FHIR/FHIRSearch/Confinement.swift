@@ -86,6 +86,15 @@ extension SearchView {
         }
     }
 
+    /// Whether the scopes may have hidden a resource of which only the references to patients are known.
+    func confinesErased(_ tree: JSONObject) throws -> Bool {
+        guard let whole = confinement else { return false }
+        let unfiltered = Confinement(base: whole.base) {
+            whole.clauses($0).map { $0.filter(\.filters.isEmpty) }
+        }
+        return try !confined(to: unfiltered) { try wouldShow(tree, terms: []) }
+    }
+
     /// A version is visible if both it and the resource's latest content are within the confinement. So the correction
     /// of a misfiled resource hides the old versions from both patients. A deletion counts as the version before it.
     package func shows(_ version: RecordVersion) throws -> Bool {

@@ -14,7 +14,7 @@ package enum ServerKeys {
         [
             "$also/", "$at/", "$binary/", "$exceptions/", "$export/", "$fence/", "$identity/",
             "$merged/",
-            "$nhs-numbers/",
+            "$erased/", "$nhs-numbers/",
             "$nominations/", "$owner/",
             "$recent/", "$removing/", "$request/", "$revoked/", "$spent/", "$subscription/",
         ].map { Bytes($0.utf8) } + [holdPrefix]

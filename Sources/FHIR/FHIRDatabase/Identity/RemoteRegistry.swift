@@ -17,9 +17,13 @@ struct RemoteRegistry: Sendable {
     /// One read, which sees every acknowledged change of an identity.
     ///
     /// - Throws: `unavailable` if the registry's base does not respond.
-    func identities(of numbers: Set<String>, withDetails: Bool = false) async throws(FHIRFailure)
+    func identities(of numbers: Set<String>, withDetails: Bool = false, at past: ChangePoint? = nil)
+        async throws(FHIRFailure)
         -> RegistryReads.Known
     {
+        if let past {
+            return try await send(PastIdentityCall(numbers: Array(numbers), point: past))
+        }
         let call = IdentityCall(numbers: Array(numbers))
         let found: RegistryReads.Known
         do throws(FHIRFailure) {

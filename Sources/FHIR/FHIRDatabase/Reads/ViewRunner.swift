@@ -20,6 +20,8 @@ struct ViewOptions: Sendable {
     /// It first runs as if no review of a merge were waiting, and again if it meets a marked record or patient. That
     /// suits a view whose resources all come from its own reads and searches.
     var isOptimistic = false
+    /// An earlier state in which to read the registry's base.
+    var registryState: ChangePoint?
 }
 
 /// Reads that a view is known to need, so that they take no round of their own. They do not change its result.
@@ -101,7 +103,8 @@ struct ViewRunner: Sendable {
                     of: number, at: options.revision, reader, waitsForLocks: options.isLinearizable)
             state?.reading?.hasContent = true
             let view = try caches.makeView(
-                state?.reader ?? reader, policy: policy, at: options.revision, in: state,
+                state?.reader ?? snapshot.reader(ofPlain: reader), policy: policy,
+                at: options.revision, in: state,
                 among: layout.map { PartitionReads($0, own: number, known) },
                 limits: db.limits.search, zone: db.settings.zone, terms: db.serviceTerms)
             let bytes: Int = try run(view, now: reader.newestTimestamp.microseconds)
@@ -235,8 +238,9 @@ struct ViewRunner: Sendable {
                 rounds.identities?.index(forKey: $0) == nil
             }
             if let registry, !numbers.isEmpty {
-                let withDetails: Bool = rounds.wantsDetails
-                async let found = registry.identities(of: numbers, withDetails: withDetails)
+                let (withDetails, past) = (rounds.wantsDetails, rounds.options.registryState)
+                async let found = registry.identities(
+                    of: numbers, withDetails: withDetails, at: past)
                 bytes += try await fetch(rounds.missing, into: rounds)
                 do {
                     let identities: RegistryReads.Known = try await found

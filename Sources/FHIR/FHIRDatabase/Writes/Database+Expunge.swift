@@ -76,6 +76,11 @@ extension Database {
         do throws(FHIRFailure) {
             let holder: Int = try await partition(of: key)
             if !pending.isEmpty { try await asServer(.recovery).placeHolds(pending) }
+            if clusterLevel >= .six, let type = ResourceKey(key)?.type, type != "Patient",
+                RecordTypes.filed.contains(type)
+            {
+                _ = try await asServer(.audit).call(ErasureNote(erased: key), in: holder)
+            }
             isSent = true
             return try await call(ExpungeCall(key: key), in: holder)
         } catch {

@@ -9,6 +9,8 @@ import RecordStore
 extension PatientRecords {
     /// Patients with one identifier that are examined. With more, a number belongs to none of them.
     private static let claimantsMax = 100
+    /// In revisions.
+    private static let queriedLagMax: Int64 = 256
 
     func isHeld(_ number: String, by ids: Set<String>?) throws -> Bool {
         try ids.map { try !holders(of: number).isDisjoint(with: $0) } ?? true
@@ -117,14 +119,32 @@ extension PatientRecords {
         var (own, rest): ([Record], RecordQuery) = (
             [], Self.query(for: terms, limit: Self.claimantsMax)
         )
+        // A query of the past reads all changes since, which a view that is far behind does only once.
+        let isFarBehind: Bool =
+            view.presentReader.map {
+                $0.revision.rawValue - $0.completeRevision.rawValue > Self.queriedLagMax
+            } == true && view.isIndexed
+        let reader: RecordReader? = isFarBehind ? view.presentReader?.latest : view.presentReader
         // A page can end early if the records are very large.
-        while let page = try view.presentReader?.query(rest) {
+        while let page = try reader?.query(rest) {
             own += page.records
             (rest.after, rest.limit) = (page.next, Self.claimantsMax - own.count)
             guard page.next != nil, rest.limit > 0 else { break }
             try view.charge(page.keysRead)
         }
-        return own.map(\.key)
+        guard isFarBehind else { return own.map(\.key) }
+        let replaced: [IndexTerm: [Bytes]] =
+            try replacedPatients
+            ?? view.unindexed(prefix: Bytes("Patient/".utf8)).reduce(into: [:]) { found, hit in
+                for term in try hit.stored(in: view).record.terms {
+                    found[term, default: []].append(hit.key)
+                }
+            }
+        replacedPatients = replaced
+        let unchanged: [Record] = own.filter { $0.modRevision <= view.cut.revision(of: $0.key) }
+        return Set(unchanged.map(\.key) + terms.flatMap { replaced[$0] ?? [] }).sorted {
+            $0.lexicographicallyPrecedes($1)
+        }
     }
 
     /// In the view's own partition, by the search index.

@@ -31,6 +31,8 @@ package final class PatientRecords {
     var dependentsByPatient: [String: Set<Bytes>] = [:]
     var hasURLsByParameter: [Bytes: Bool] = [:]
     var isFollowing: Bool?
+    /// By record term, the Patients that have been written since the view's revision.
+    var replacedPatients: [IndexTerm: [Bytes]]?
     /// A token trusts no URL from its request, so without a configured one the members' own URLs count.
     lazy var registryURLs: [String] = Set(
         ([base] + (base.isEmpty ? view.otherBases : [])).flatMap {

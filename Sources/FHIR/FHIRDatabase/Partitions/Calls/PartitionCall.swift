@@ -38,6 +38,9 @@ enum PartitionCallKind: Int {
     /// These need cluster level 6.
     case identityScan = 80
     case appliedIndex, witnessedLookups, witnessedIdentities
+    /// These need cluster level 6.
+    case links = 110
+    case pastIdentities, erasureNote
 
     var type: (any PartitionCall.Type)? {
         switch self {
@@ -64,6 +67,9 @@ enum PartitionCallKind: Int {
         case .witnessedIdentities: WitnessedCall<DetailedIdentityCall>.self
         case .identities: IdentityCall.self
         case .detailedIdentities: DetailedIdentityCall.self
+        case .links: LinkCall.self
+        case .pastIdentities: PastIdentityCall.self
+        case .erasureNote: ErasureNote.self
         case .probes: ProbeCall.self
         case .notes: NoteCall.self
         case .service: nil

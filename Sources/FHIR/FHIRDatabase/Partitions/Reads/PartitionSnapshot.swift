@@ -39,6 +39,8 @@ struct PartitionSnapshot: WireValue {
     var readings: [Int: PartitionReading] = [:]
     /// Of the readings. nil if the read need not respect real time.
     var certainty: Certainty?
+    /// Identities, access and the newest versions are those of that state too. It needs cluster level 6.
+    var isHistorical = false
 
     var contentReadings: [Int: PartitionReading] { readings.filter(\.value.hasContent) }
 
@@ -79,7 +81,11 @@ struct PartitionSnapshot: WireValue {
         of partition: Int, at revision: Revision?, _ given: RecordReader, waitsForLocks: Bool
     ) throws -> PartitionState {
         var reader = given
-        if waitsForLocks || moments != nil { reader.meetsPreparedWrites = true }
+        if isHistorical, moments == nil, let revision {
+            reader = try given.at(revision: revision)
+        } else if waitsForLocks || moments != nil {
+            reader.meetsPreparedWrites = true
+        }
         let state = try PartitionState(
             reader, at: revision, moment: moments?[partition], isPast: isPast)
         state.ordersByTime = moments != nil
@@ -102,6 +108,13 @@ struct PartitionSnapshot: WireValue {
             state.horizon = min(state.horizon, certainty[partition])
         }
         return state
+    }
+
+    /// The reader of a plain base, which has no `PartitionState`.
+    func reader(ofPlain given: RecordReader) throws -> RecordReader {
+        guard isHistorical else { return given }
+        let point = ChangePoint(revisions: revisions, time: moments?.ofOthers)
+        return try given.at(revision: point.cut(of: PartitionLayout.first, given).revision)
     }
 
     /// For the later pages, which may need partitions that this one has not read.
@@ -128,6 +141,7 @@ extension PartitionSnapshot {
         var flags: Int = isPast ? 1 : 0
         if let moments { flags += moments.isProvisional ? 6 : 2 }
         if certainty != nil { flags += 8 }
+        if isHistorical { flags += 16 }
         wire.put(revisions, flags)
         if let moments { wire.put(moments, readings) }
         // Most requests end with their first partition, which has no use for the others' times.
@@ -139,8 +153,8 @@ extension PartitionSnapshot {
     init(from wire: inout ByteReader) throws {
         self.init(revisions: try wire.take())
         let flags: Int = try wire.take()
-        guard (0...15).contains(flags), flags & 6 != 4 else { throw wire.invalid }
-        isPast = flags & 1 != 0
+        guard (0...31).contains(flags), flags & 6 != 4 else { throw wire.invalid }
+        (isPast, isHistorical) = (flags & 1 != 0, flags & 16 != 0)
         if flags & 2 != 0 { (moments, readings) = try (Moments(from: &wire), wire.take()) }
         moments?.isProvisional = flags & 4 != 0
         if flags & 8 != 0 {

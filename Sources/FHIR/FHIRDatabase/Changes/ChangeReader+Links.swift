@@ -1,0 +1,193 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+
+/// Follows the links in all partitions and in the registry's base.
+extension ChangeReader {
+    /// Of one span, each. With more, the follower must search again.
+    private static let linkChangesMax: Int = 200_000
+    private static let relinkedMax: Int = 200_000
+    /// The states within a span that are compared beside its ends.
+    private static let interimMax: Int = 16
+    private static let namesPerView: Int = 50
+
+    private struct Needs: Sendable {
+        var interest: LinkInterest
+        var followsRegistry: Bool
+        var comparesAll: [String]
+    }
+
+    private func needs(_ judge: ChangeJudge) throws -> Needs {
+        let view: SearchView = judge.view
+        let shared: [String] = selection.types.filter {
+            RecordTypes.isLinked($0) && view.isConfined($0)
+        }
+        return Needs(
+            interest: try judge.interest(),
+            followsRegistry: try view.patientRecords.followsRegistry(),
+            comparesAll: selection.comparesAll + shared)
+    }
+
+    /// Calls `body` for each other source. It returns the number of partitions of that source's base, if it knows it.
+    private func forEachOtherSource(_ needs: Needs, _ body: (Int) async throws -> Int?) async throws
+    {
+        guard partition.db.clusterLevel >= .six else { return }
+        for number in partition.db.layout.all where number != partition.number {
+            _ = try await body(number)
+        }
+        guard needs.followsRegistry, let count = try await body(-PartitionLayout.first) else {
+            return
+        }
+        for number in stride(from: 2, through: count, by: 1) { _ = try await body(-number) }
+    }
+
+    private func send(_ given: LinkCall, to source: Int) async throws -> LinkCall.Reply {
+        let db: Database = partition.db.asServer(.policyFacts)
+        guard source != partition.number else { return try await partition.run(given) }
+        guard source < 0, let registry = RemoteRegistry(db) else {
+            return try await db.call(given, in: source)
+        }
+        var call: LinkCall = given
+        (call.forwardTo, call.before, call.after) = (
+            -source, given.before.ofRegistry, given.after?.ofRegistry
+        )
+        call.interest.guards = []
+        return try await registry.send(call)
+    }
+
+    /// Ends a new span at the present.
+    ///
+    /// - Returns: also whether anything but cursors has been written in it.
+    func begin(_ start: ChangePlace) async throws -> (place: ChangePlace, hasWrites: Bool) {
+        let (needs, now): (Needs, UInt64) = try await judge(at: nil) {
+            (try self.needs($0), try $0.view.reader.newestTimestamp.microseconds)
+        }
+        let own: Int = partition.number
+        var place: ChangePlace = start
+        (place.relinked, place.followsLinks) = (nil, !needs.interest.isEmpty)
+        let others: Int = partition.db.layout.count - (needs.followsRegistry ? 0 : 1)
+        place.others = place.followsLinks && partition.db.clusterLevel >= .six ? others : 0
+        if start.isRelinking { place.position = .first(of: start.position.revision.next) }
+        if !place.followsLinks {
+            (place.before, place.began) = (ChangePoint(), Int(clamping: now))
+        }
+        if place.before.revisions[own] == nil {
+            place.before.revisions[own] = max(
+                .initial, Revision(place.position.revision.rawValue - 1))
+        }
+        var (after, hasWrites): (ChangePoint, Bool) = (place.before, false)
+        func look(at source: Int, for wanted: [Bytes]) async throws -> LinkCall.Reply {
+            let known: ChangePoint = place.before
+            let call = LinkCall(
+                before: known.revisions[source] == nil ? ChangePoint(time: place.began) : known,
+                wanted: wanted)
+            let reply: LinkCall.Reply = try await send(call, to: source)
+            (place.before.revisions[source], after.revisions[source]) = (reply.start, reply.end)
+            place.floors[source] = reply.floor
+            hasWrites = hasWrites || reply.hasAny
+            return reply
+        }
+        // The others are read later, so no resource is judged by links that are older than itself.
+        let types: [Bytes] = selection.types.map { Bytes("\($0)/".utf8) }
+        if try await look(at: own, for: types).hasWanted || looksElsewhere, place.followsLinks {
+            try await forEachOtherSource(needs) { source in
+                do { return try await look(at: source, for: []).partitions } catch {
+                    // It keeps its earlier state. Only the resources that need its links wait for it.
+                    guard FHIRFailure(wrapping: error).isTransient else { throw error }
+                    return nil
+                }
+            }
+        }
+        place.after = after
+        return (place, hasWrites)
+    }
+
+    /// Every member finds the same keys for one span.
+    func relinked(between before: ChangePoint, and after: ChangePoint) async throws
+        -> ChangePlace.Relinked
+    {
+        let (needs, isNew): (Needs, Bool) = try await judge(at: after) {
+            (
+                try self.needs($0),
+                try before.cut(of: partition.number, $0.view.reader).lastRevision <= .initial
+            )
+        }
+        guard !isNew else { return ChangePlace.Relinked() }
+        let changes: [LinkChange] = try await changes(needs, between: before, and: after)
+        let isChained: Bool = !needs.interest.guards.isEmpty
+        let whole: [String] =
+            changes.contains { $0.meetsGuard || isChained && $0.isOfIdentity }
+            ? selection.types : needs.comparesAll
+        var keys: Set<Bytes> = []
+        func add(_ found: [Bytes]) throws {
+            keys.formUnion(found)
+            guard keys.count <= Self.relinkedMax else { throw Self.tooManyLinks }
+        }
+        for type in Set(whole).intersection(selection.types) {
+            let ends: [Set<Bytes>] = try await [
+                matches(of: type, at: before, isBefore: true), matches(of: type, at: after),
+            ]
+            try add(Array(ends[0].symmetricDifference(ends[1])))
+        }
+        var names = Set(changes.flatMap(\.names)).union(selection.patients).sorted()[...]
+        var erased = changes.filter { $0.isErasure && $0.meetsGuard }.map(\.key)[...]
+        while !names.isEmpty || !erased.isEmpty {
+            let (some, gone) = (names.prefix(Self.namesPerView), erased.prefix(Self.namesPerView))
+            (names, erased) = (names.dropFirst(some.count), erased.dropFirst(gone.count))
+            try await add(
+                judge(at: after) { judge in
+                    let view: SearchView = judge.view
+                    return try view.asServer(.patientLookup) {
+                        let people: Set<String> = try view.names(ofPeople: some)
+                        return try selection.types.flatMap {
+                            try view.keys(of: $0, naming: people, orLinkingTo: Array(gone))
+                        }
+                    }
+                })
+        }
+        let interim: [Int] = Dictionary(grouping: changes.filter(\.isOfIdentity), by: \.key).values
+            .flatMap { $0.dropLast().map(\.time) }
+        return ChangePlace.Relinked(
+            keys: keys.sorted { $0.lexicographicallyPrecedes($1) },
+            time: changes.map(\.time).max() ?? 0,
+            interim: Array(Set(interim).sorted().prefix(Self.interimMax)))
+    }
+
+    private func matches(of type: String, at point: ChangePoint, isBefore: Bool = false)
+        async throws -> Set<Bytes>
+    {
+        try await judge(at: point, isBefore: isBefore) { judge in
+            Set(try judge.searches(of: type).flatMap { try $0.ownKeys() })
+        }
+    }
+
+    private func changes(_ needs: Needs, between before: ChangePoint, and after: ChangePoint)
+        async throws -> [LinkChange]
+    {
+        guard !needs.interest.isEmpty else { return [] }
+        var changes: [LinkChange] = []
+        func read(_ source: Int) async throws -> Int? {
+            guard before.time != nil || before.revisions[source] != after.revisions[source] else {
+                return after.ofRegistry.revisions.keys.max()
+            }
+            var call = LinkCall(before: before, after: after, interest: needs.interest)
+            while true {
+                let reply: LinkCall.Reply = try await send(call, to: source)
+                changes += reply.changes
+                guard changes.count <= Self.linkChangesMax else { throw Self.tooManyLinks }
+                guard let next = reply.next else { return reply.partitions }
+                call.position = next
+            }
+        }
+        _ = try await read(partition.number)
+        try await forEachOtherSource(needs, read)
+        return changes
+    }
+
+    private static var tooManyLinks: FHIRFailure {
+        FHIRFailure(
+            .noLongerKept, .tooCostly,
+            "Too many identities, or resources that the criteria depend on, have changed since that time"
+        )
+    }
+}

@@ -1,0 +1,326 @@
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Tells a follower how its selection of one partition's resources has changed (docs/decisions/0062-change-reader.md).
+///
+/// Invariants:
+/// 1. A copy of the selection at a span's start, with the span's changes applied, is the selection at its end.
+/// 2. Content is returned only if the caller may also see it now. Whatever hides it is a change in a later span.
+/// 3. A removal names only a resource that the caller could see, and looks the same for every cause.
+package struct ChangeReader: Sendable {
+    package struct Change: Sendable {
+        package let position: VersionPosition
+        package let timestamp: HybridTimestamp
+        /// The stored version. For a removal it is a deletion, whatever has happened.
+        package let version: RecordVersion
+        /// As the caller may see it now; nil for a removal.
+        package let resource: Resource?
+        /// For the audit log: the content, or the last that was selected.
+        package let tree: JSONObject?
+
+        package var key: Bytes { version.key }
+    }
+
+    package struct Page: Sendable {
+        package var changes: [Change] = []
+        /// It is in the span of the changes.
+        package var next: ChangePlace
+        package var isAtEnd = false
+        /// The place has passed writes other than those of cursors.
+        package var hasSkipped = false
+    }
+
+    /// A resource that may have changed for the follower, with the verdicts so far.
+    private struct Candidate: Sendable {
+        let key: Bytes
+        let position: VersionPosition
+        let timestamp: HybridTimestamp
+        /// The version that is selected at the span's end, and how it is shown then.
+        var present: (stored: Resource, shown: Resource)?
+        var needsSending = false
+        /// The version at the span's start, until it has been judged.
+        var earlier: Resource?
+        /// What is left of erased versions.
+        var remains: [Resource] = []
+        /// The follower may have this version.
+        var seen: Resource?
+        /// The caller could see this version, which may have matched through a link that has been erased since.
+        var unmatched: Resource?
+
+        var isSettled: Bool { needsSending || seen != nil && present == nil }
+    }
+
+    /// The versions of one resource within a span that a net reader examines.
+    private static let versionsMax: Int = 100
+    private static let examinedMin: Int = 200
+    private static let bytesMax: Int = 4 << 20
+
+    let selection: ChangeSelection
+    let partition: Partition
+    private let base: String
+    private let audience: (@Sendable () throws -> ViewPolicy.Audience)?
+    /// It returns at most one change of a resource for each span.
+    package var isNet = false
+    /// Otherwise a new span asks the other partitions and the registry only if a selected type has been written.
+    package var looksElsewhere = true
+
+    /// - Parameter audience: for a partition that the server reads on a caller's behalf. Each view needs its own.
+    package init(
+        _ selection: ChangeSelection, in partition: Partition, base: String,
+        audience: (@Sendable () throws -> ViewPolicy.Audience)? = nil
+    ) {
+        (self.selection, self.partition) = (selection, partition)
+        (self.base, self.audience) = (base, audience)
+    }
+
+    /// The next changes, at a bounded cost. There may be none although the end has not been reached.
+    ///
+    /// - Throws: `noLongerKept` if the history that it needs is gone, or too long.
+    package func read(from start: ChangePlace, limit: Int) async throws(FHIRFailure) -> Page {
+        do {
+            var (place, hasSkipped): (ChangePlace, Bool) = (start, false)
+            if let after = start.after {
+                do {
+                    let page: Page = try await read(from: start, to: after, limit: limit)
+                    guard page.isAtEnd, !start.isLast else { return page }
+                    (place, hasSkipped) = (page.next, true)
+                } catch {
+                    // A restore or a move may have taken the span's end away.
+                    guard !start.isLast, FHIRFailure(wrapping: error).kind == .noLongerKept else {
+                        throw error
+                    }
+                }
+            }
+            let (begun, hasWrites): (ChangePlace, Bool) = try await begin(place)
+            var page: Page =
+                if let after = begun.after, hasWrites {
+                    try await read(from: begun, to: after, limit: limit)
+                } else { finished(begun) }
+            page.hasSkipped = hasSkipped || hasWrites
+            return page
+        } catch {
+            throw FHIRFailure(wrapping: error)
+        }
+    }
+
+    private func finished(_ span: ChangePlace) -> Page {
+        var place: ChangePlace = span
+        if !span.isLast, let after = span.after, let own = after.revisions[partition.number] {
+            (place.before, place.after, place.relinked) = (after, nil, nil)
+            place.position = .first(of: own.next)
+        }
+        return Page(next: place, isAtEnd: true)
+    }
+
+    private func read(from start: ChangePlace, to after: ChangePoint, limit: Int) async throws
+        -> Page
+    {
+        var place: ChangePlace = start
+        if !place.isRelinking {
+            let (written, next): ([Candidate], VersionPosition) = try await judge(at: after) {
+                try self.written(from: start, limit: limit, $0)
+            }
+            place.position = next
+            let changes: [Change] = try await settle(written, against: [start.before])
+            guard changes.isEmpty, place.isRelinking else { return page(changes, place, limit) }
+        }
+        if place.relinked == nil {
+            place.relinked =
+                try await place.followsLinks
+                ? relinked(between: place.before, and: after) : ChangePlace.Relinked()
+        }
+        guard let relinked = place.relinked,
+            place.position.subRevision - ChangePlace.firstRelinked < relinked.keys.count
+        else { return finished(place) }
+        let (unwritten, next): ([Candidate], VersionPosition) = try await judge(at: after) {
+            [place] in try self.unwritten(relinked, from: place, limit: limit, $0)
+        }
+        place.position = next
+        let states: [ChangePoint] = [place.before] + relinked.interim.map { ChangePoint(time: $0) }
+        return page(try await settle(unwritten, against: states), place, limit)
+    }
+
+    private func page(_ changes: [Change], _ place: ChangePlace, _ limit: Int) -> Page {
+        var page = Page(changes: Array(changes.prefix(limit)), next: place)
+        if changes.count > limit { page.next.position = changes[limit].position }
+        return page
+    }
+
+    /// Runs `body` in a view of the caller's, in which that state is the present. Recovery holds apply only at the real
+    /// present, which is nil.
+    func judge<Value: Sendable>(
+        at point: ChangePoint?, isBefore: Bool = false,
+        _ body: @escaping @Sendable (ChangeJudge) throws -> Value
+    ) async throws(FHIRFailure) -> Value {
+        var (replica, options) = (partition, ViewOptions(base: base, isLinearizable: false))
+        replica.snapshot = point?.snapshot ?? PartitionSnapshot()
+        if let point {
+            replica.db = partition.db.passingHolds
+            if partition.db.clusterLevel >= .six {
+                options.registryState = point.ofRegistry
+            } else if !partition.isWholeBase {
+                (replica.snapshot.isHistorical, replica.snapshot.isPast) = (false, true)
+            }
+        }
+        return try await ViewRunner(replica).run(options) { view in
+            if let audience { view.narrow(to: try audience()) }
+            return try body(ChangeJudge(selection, isBefore: isBefore, in: view))
+        }.value
+    }
+
+    /// Judges the span's writes by the links at its end.
+    private func written(from place: ChangePlace, limit: Int, _ judge: ChangeJudge) throws
+        -> ([Candidate], next: VersionPosition)
+    {
+        let (view, reader) = (judge.view, try judge.view.reader)
+        let start: RevisionCut = try place.before.cut(of: partition.number, reader)
+        let first: VersionPosition =
+            place.isLast ? max(place.position, .first(of: start.revision.next)) : place.position
+        let types = Set(selection.types)
+        var walk = try ChangeWalk(from: first, in: view, writesMax: max(Self.examinedMin, limit)) {
+            $0.position.revision > start.revision(of: $0.key)
+                && ResourceKey($0.key).map { types.contains($0.type) } == true
+        }
+        var (found, settled): ([Candidate], Int) = ([], 0)
+        while let (change, version) = try walk.next() {
+            if isNet,
+                try reader.history(of: change.key, limit: 1).first?.position != change.position
+            {
+                continue
+            }
+            var one = Candidate(
+                key: change.key, position: change.position, timestamp: version.timestamp)
+            if let stored = Resource(version: version), let shown = try judge.selected(stored) {
+                (one.present, one.needsSending) = ((stored, shown), true)
+            } else {
+                let older: [RecordVersion] = try ChangeWalk.versions(
+                    before: change, limit: isNet ? Self.versionsMax : 1, in: view)
+                try recall(&one, version.isExpunge ? [version] : older, since: start, judge)
+            }
+            if one.isSettled || one.earlier != nil || !one.remains.isEmpty { found.append(one) }
+            settled += one.isSettled ? 1 : 0
+            guard settled < limit else { return (found, change.position.successor) }
+        }
+        let relinking = VersionPosition(
+            revision: view.cut.lastRevision, subRevision: ChangePlace.firstRelinked)
+        return (found, walk.isAtEnd ? relinking : walk.position)
+    }
+
+    /// Looks for a version that the follower may have, of a resource that is not selected any more.
+    private func recall(
+        _ one: inout Candidate, _ versions: [RecordVersion], since start: RevisionCut,
+        _ judge: ChangeJudge
+    ) throws {
+        let (reader, known) = (try judge.view.reader, start.revision(of: one.key))
+        var all: [RecordVersion] = versions
+        if isNet, versions.last.map({ $0.modRevision > known }) == true {
+            all += try reader.history(of: one.key, limit: 1, before: known.next)
+        }
+        for version in all where one.seen == nil {
+            let isInSpan: Bool = version.modRevision > known
+            // Without a net reader, an erasure has been reported as a change of its own.
+            let isErased: Bool =
+                version.isExpunge && isInSpan && (isNet || version.position == one.position)
+            if isErased || version.content?.matchesChecksum == false {
+                one.remains = try ErasureNote.remains(of: version, in: reader)
+                one.seen = try one.remains.first(where: judge.mayHaveSelected)
+            } else if !isInSpan {
+                one.earlier = Resource(version: version)
+            } else if let stored = Resource(version: version) {
+                one.seen = try judge.selected(stored)
+            }
+            guard isInSpan else { return }
+        }
+    }
+
+    /// Judges the next relinked resources by the links at the span's end.
+    private func unwritten(
+        _ relinked: ChangePlace.Relinked, from place: ChangePlace, limit: Int, _ judge: ChangeJudge
+    ) throws -> ([Candidate], next: VersionPosition) {
+        let (view, reader) = (judge.view, try judge.view.reader)
+        let start: RevisionCut = try place.before.cut(of: partition.number, reader)
+        let keys = relinked.keys.dropFirst(
+            Int(place.position.subRevision - ChangePlace.firstRelinked))
+        let time: UInt64 =
+            relinked.time > 0 ? UInt64(relinked.time) : reader.newestTimestamp.microseconds
+        var (found, position, bytes): ([Candidate], VersionPosition, Int) = ([], place.position, 0)
+        for key in keys.prefix(max(Self.examinedMin, limit)) where bytes < Self.bytesMax {
+            defer { position = position.successor }
+            guard let version = try reader.history(of: key, limit: 1).first,
+                version.modRevision <= start.revision(of: key),
+                let stored = Resource(version: version)
+            else { continue }
+            found.append(
+                Candidate(
+                    key: key, position: position, timestamp: HybridTimestamp(microseconds: time),
+                    present: try judge.selected(stored).map { (stored, $0) }, earlier: stored))
+            bytes += view.work > view.limits.workMax ? Self.bytesMax : stored.record.value.count
+        }
+        return (found, position)
+    }
+
+    /// Judges the earlier versions in the earlier states, and then the content at the present.
+    ///
+    /// - Parameter states: the span's start, and then some within it.
+    private func settle(_ given: [Candidate], against states: [ChangePoint]) async throws
+        -> [Change]
+    {
+        var all: [Candidate] = given
+        for (index, state) in states.enumerated() {
+            // Only the follower of a net reader can have a copy from within the span.
+            let isOpen: @Sendable (Candidate) -> Bool = {
+                !$0.isSettled && (index == 0 || isNet || $0.present != nil)
+            }
+            guard all.contains(where: isOpen) else { continue }
+            all = try await judge(at: state, isBefore: true) { [all] judge in
+                try all.map { isOpen($0) ? try Self.compared($0, judge) : $0 }
+            }
+        }
+        let open: [Candidate] = all.filter { $0.isSettled || $0.unmatched != nil }
+        guard !open.isEmpty else { return [] }
+        return try await judge(at: nil) { judge in
+            try open.compactMap { try Self.change($0, judge) }
+        }
+    }
+
+    private static func compared(_ given: Candidate, _ judge: ChangeJudge) throws -> Candidate {
+        var one: Candidate = given
+        one.seen = try one.remains.first(where: judge.mayHaveSelected)
+        switch try one.earlier.map({ try judge.verdict(on: $0) }) {
+        case .selected(let shown)?: one.seen = shown
+        case .unmatched?:
+            if one.present == nil, try !judge.interest().guards.isEmpty {
+                one.unmatched = one.earlier
+            }
+        case .hidden?, nil: break
+        }
+        if let shown = one.present?.shown {
+            one.needsSending = one.seen !== shown && one.seen?.tree != shown.tree
+        }
+        return one
+    }
+
+    private static func change(_ one: Candidate, _ judge: ChangeJudge) throws -> Change? {
+        if let stored = one.present?.stored {
+            return try judge.selected(stored, hasMatched: true).map {
+                Change(
+                    position: one.position, timestamp: one.timestamp, version: stored.version,
+                    resource: $0, tree: $0.tree)
+            }
+        }
+        guard let last = one.seen ?? one.unmatched,
+            try one.seen != nil
+                || judge.view.hasErasedLink(
+                    from: last, under: Set(judge.interest().guards.map(\.keyPrefix)))
+        else { return nil }
+        let deletion = RecordVersion(
+            key: one.key, modRevision: one.position.revision, subRevision: one.position.subRevision,
+            timestamp: one.timestamp, kind: .deletion)
+        return Change(
+            position: one.position, timestamp: one.timestamp, version: deletion, resource: nil,
+            tree: last.tree)
+    }
+}
