@@ -3,6 +3,7 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import Transactions
 
 /// One state of a base, and of the registry that it follows. A source is a partition's number, which is negative for the
 /// registry's. A source that has neither a revision nor a time is read as it is now.
@@ -10,11 +11,21 @@ struct ChangePoint: Equatable, WireValue {
     var revisions: [Int: Revision] = [:]
     /// Microseconds since 1970.
     var time: Int?
+    /// The registry is read this much earlier. It is not sent.
+    var registryLag: Int = 0
+
+    /// For a time that a client has chosen. A change in the registry after it may have an earlier timestamp.
+    var allowingSkew: ChangePoint {
+        ChangePoint(
+            revisions: revisions, time: time, registryLag: 2 * Int(TransactionLimits.skewMax))
+    }
 
     /// The registry's part, by its own numbers.
     var ofRegistry: ChangePoint {
         let own = revisions.filter { $0.key < 0 }.map { (-$0.key, $0.value) }
-        return ChangePoint(revisions: Dictionary(uniqueKeysWithValues: own), time: time)
+        return ChangePoint(
+            revisions: Dictionary(uniqueKeysWithValues: own),
+            time: time.map { max(0, $0 - registryLag) })
     }
 
     var snapshot: PartitionSnapshot {

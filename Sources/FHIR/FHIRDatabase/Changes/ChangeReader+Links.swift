@@ -170,7 +170,7 @@ extension ChangeReader {
             guard before.time != nil || before.revisions[source] != after.revisions[source] else {
                 return after.ofRegistry.revisions.keys.max()
             }
-            var call = LinkCall(before: before, after: after, interest: needs.interest)
+            var call = LinkCall(before: before.allowingSkew, after: after, interest: needs.interest)
             while true {
                 let reply: LinkCall.Reply = try await send(call, to: source)
                 changes += reply.changes

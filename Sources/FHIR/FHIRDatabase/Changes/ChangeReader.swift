@@ -119,12 +119,15 @@ package struct ChangeReader: Sendable {
         -> Page
     {
         var place: ChangePlace = start
+        let mayBeSkewed: Bool = start.before.time != nil && RemoteRegistry(partition.db) != nil
+        let starts: [ChangePoint] =
+            [start.before] + (mayBeSkewed ? [start.before.allowingSkew] : [])
         if !place.isRelinking {
             let (written, next): ([Candidate], VersionPosition) = try await judge(at: after) {
                 try self.written(from: start, limit: limit, $0)
             }
             place.position = next
-            let changes: [Change] = try await settle(written, against: [start.before])
+            let changes: [Change] = try await settle(written, against: starts)
             guard changes.isEmpty, place.isRelinking else { return page(changes, place, limit) }
         }
         if place.relinked == nil {
@@ -139,7 +142,7 @@ package struct ChangeReader: Sendable {
             [place] in try self.unwritten(relinked, from: place, limit: limit, $0)
         }
         place.position = next
-        let states: [ChangePoint] = [place.before] + relinked.interim.map { ChangePoint(time: $0) }
+        let states: [ChangePoint] = starts + relinked.interim.map { ChangePoint(time: $0) }
         return page(try await settle(unwritten, against: states), place, limit)
     }
 
