@@ -153,12 +153,6 @@ extension SearchView {
         }
     }
 
-    /// Whether the caller may know of a resource whatever its content was, as is necessary to tell of an erasure.
-    package func showsWithoutContent(_ key: Bytes) -> Bool {
-        ResourceKey(key).map { !isConfined($0.type) } == true
-            && screen?.guarded.contains(where: key.starts(with:)) != true
-    }
-
     /// Whether the caller could know of an erased resource, by its references to patients and its labels.
     package func showsErased(_ remains: Resource) throws -> Bool {
         try screen?.guarded.contains(where: remains.record.key.starts(with:)) != true

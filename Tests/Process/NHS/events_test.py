@@ -212,6 +212,15 @@ def test_a_filter_follows_the_practice_that_a_read_shows(open_cluster, node, rec
         assert told() == [[], [CHANGE]]
         assert told(generalPractitioner=[p.practice(old)]) == [[], []]
         assert told(meta=p.security("R")) == [[], []]
+    with check("a practice that is behind learns that a patient left before a restriction"):
+        number = fhir.put(p.patient(generalPractitioner=[p.practice(old)]))
+        told()
+        receiver.status = 500
+        fhir.put(p.patient(generalPractitioner=[p.practice(last)]))
+        fhir.change(number, generalPractitioner=[p.practice(new)])
+        fhir.change(number, meta=p.security("R"))
+        receiver.status = 200
+        assert told() == [[CHANGE], [CHANGE]]
 
 
 def test_bad_requests_name_their_cause_and_store_nothing(node, receiver):

@@ -134,8 +134,13 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
             try await leader.run()
             let requests = leader.receiver.take()
             try #require(
-                requests.map(\.endpoint.target) == ["b", "a", "a"].map { "/in/Patient/\($0)" })
-            let bodies = try requests.map { try JSONParser.parse($0.body) }
+                requests.map {
+                    "\($0.method) \($0.endpoint.target.dropFirst("/in/Patient/".count))"
+                }
+                    == ["PUT b", "PUT a", "DELETE b", "PUT a", "DELETE a"])
+            let bodies = try requests.filter { $0.method == .PUT }.map {
+                try JSONParser.parse($0.body)
+            }
             #expect(bodies.map { $0["active"] != nil } == [false, false, true])
             #expect(bodies.allSatisfy { $0["meta"]?["versionId"] != nil })
             #expect(requests[0].method == .PUT && requests[0].endpoint.port == 443)

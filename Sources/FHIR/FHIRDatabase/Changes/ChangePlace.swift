@@ -3,7 +3,6 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
-import Transactions
 
 /// One state of a base, and of the registry that it follows. A source is a partition's number, which is negative for the
 /// registry's. A source that has neither a revision nor a time is read as it is now.

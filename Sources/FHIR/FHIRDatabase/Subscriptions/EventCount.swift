@@ -108,7 +108,7 @@ extension Partition {
         async throws(FHIRFailure) -> Int?
     {
         var assigned: Int?
-        try await changeEvents(of: id, epoch: epoch, reaching: position) { events in
+        try await changeEvents(of: id, epoch: epoch) { events in
             if let last = events.last[number], last.position >= position {
                 assigned = last.position == position ? last.number : nil
                 return
@@ -123,14 +123,13 @@ extension Partition {
     /// Stores how many of this partition's events have no number yet. A count above 0 needs cluster level 6.
     package func setWaiting(_ count: Int, of id: String, epoch: Revision) async throws(FHIRFailure)
     {
-        try await changeEvents(of: id, epoch: epoch, reaching: nil) {
+        try await changeEvents(of: id, epoch: epoch) {
             $0.waiting[number] = count > 0 ? count : nil
         }
     }
 
-    /// - Parameter position: this partition has dealt with all changes before it.
     private func changeEvents(
-        of id: String, epoch: Revision, reaching position: VersionPosition?,
+        of id: String, epoch: Revision,
         _ change: (inout EventCount) -> Void
     ) async throws(FHIRFailure) {
         _ = try await db.transact(retries: db.limits.rereadsMax) { () -> Bool? in
@@ -140,10 +139,8 @@ extension Partition {
             var events: EventCount = cursor.events
             change(&events)
             guard events.json != cursor.events.json else { return true }
-            // This write fails the worker's own save of the first cursor, so it does that work.
-            let reached: VersionPosition? = storesSubscriptions ? position : nil
             let put = SubscriptionCursor.put(
-                id, base: cursor.base, position: max(reached ?? cursor.position, cursor.position),
+                id, base: cursor.base, place: cursor.place,
                 starts: cursor.starts, epoch: db.storedEpoch(of: cursor), events: events)
             let txn = TxnRequest(
                 compares: Precondition.version(record.modRevision).compares(record.key),

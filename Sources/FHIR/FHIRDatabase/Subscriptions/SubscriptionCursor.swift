@@ -13,8 +13,7 @@ package struct SubscriptionCursor: Sendable {
 
     /// The base URL at which the Subscription was written, for absolute references in its criteria.
     package let base: String
-    /// The first change that has not been dealt with.
-    package let position: VersionPosition
+    package let place: ChangePlace
     /// In a partitioned base: each partition's revision when the Subscription was switched on.
     package let starts: [Revision]
     /// The `createRevision` of the first partition's cursor.
@@ -33,26 +32,34 @@ package struct SubscriptionCursor: Sendable {
         guard let events = EventCount(value["events"]) else { return nil }
         self.events = events
         if value["revision"] == nil {
-            position = .first(of: record.modRevision.next)
+            place = ChangePlace(.first(of: record.modRevision.next), at: record.timestamp)
             return
         }
         guard let revision = value["revision"]?.string.flatMap({ Int64($0) }),
             let subRevision = value["subRevision"]?.string.flatMap({ UInt32($0) })
         else { return nil }
-        position = VersionPosition(revision: Revision(revision), subRevision: subRevision)
+        let position = VersionPosition(revision: Revision(revision), subRevision: subRevision)
+        guard let links = value["links"] else {
+            place = ChangePlace(position, at: record.timestamp)
+            return
+        }
+        guard let stored = ChangePlace(position, links: links) else { return nil }
+        place = stored
     }
 
     package static func put(
-        _ id: String, base: String, position: VersionPosition?, starts: [Revision] = [],
+        _ id: String, base: String, place: ChangePlace?, starts: [Revision] = [],
         epoch: Revision? = nil, events: EventCount = EventCount()
     ) -> PutRequest {
         var value = JSONObject(["base": .string(base)])
         if !starts.isEmpty { value["starts"] = .array(starts.map { .string("\($0)") }) }
         if let epoch { value["epoch"] = .string("\(epoch)") }
         value["events"] = events.json
-        if let position {
+        if let place {
+            let position: VersionPosition = place.position
             value["revision"] = .string(String(position.revision.rawValue))
             value["subRevision"] = .string(String(position.subRevision))
+            value["links"] = place.links
         }
         return PutRequest(key: key(id), value: JSONValue.object(value).serialized())
     }

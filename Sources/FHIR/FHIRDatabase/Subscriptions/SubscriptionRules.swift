@@ -90,21 +90,36 @@ extension Partition {
         where present[id].flatMap(SubscriptionCursor.init)?.epoch ?? .none < cursor.epoch
             && cursor.starts.count >= number
         {
+            let start = ChangePlace(
+                .first(of: cursor.starts[number - 1].next),
+                at: HybridTimestamp(microseconds: UInt64(clamping: cursor.place.began)))
             let put = SubscriptionCursor.put(
-                id, base: cursor.base, position: .first(of: cursor.starts[number - 1].next),
-                epoch: cursor.epoch)
+                id, base: cursor.base, place: start, epoch: cursor.epoch)
             let unchanged = present[id].map { Precondition.version($0.modRevision) } ?? .absent
             _ = try await execute(
                 TxnRequest(compares: unchanged.compares(put.key), success: [.put(put)]))
         }
     }
 
-    package func put(_ cursor: SubscriptionCursor, of id: String, at position: VersionPosition)
-        -> PutRequest
-    {
-        SubscriptionCursor.put(
-            id, base: cursor.base, position: position, starts: cursor.starts,
-            epoch: db.storedEpoch(of: cursor), events: cursor.events)
+    /// Stores this partition's place. Other partitions write the first one's cursor too, when they number events.
+    ///
+    /// - Returns: false if the cursor has been created again, or has another place.
+    package func move(
+        cursorOf id: String, created: Revision, from stored: ChangePlace, to place: ChangePlace
+    ) async throws(FHIRFailure) -> Bool {
+        try await db.transact(retries: db.limits.rereadsMax) { () -> Bool? in
+            guard let record = try await record(SubscriptionCursor.key(id)),
+                let cursor = SubscriptionCursor(record), record.createRevision == created,
+                cursor.place.equals(stored)
+            else { return false }
+            let put = SubscriptionCursor.put(
+                id, base: cursor.base, place: place, starts: cursor.starts,
+                epoch: db.storedEpoch(of: cursor), events: cursor.events)
+            let txn = TxnRequest(
+                compares: Precondition.version(record.modRevision).compares(record.key),
+                success: [.put(put)])
+            return try await execute(txn).result.succeeded ? true : nil
+        }
     }
 }
 
@@ -131,7 +146,7 @@ extension WriteSet {
         }
         for resource in resources where resource.switchesSubscriptionOn {
             let start = SubscriptionCursor.put(
-                resource.id, base: base, position: nil, starts: starts)
+                resource.id, base: base, place: nil, starts: starts)
             operations.append(
                 .txn(
                     TxnRequest(

@@ -5,7 +5,7 @@ import JSON
 import Primitives
 
 /// The marks that a notification tells of, as they are when it is sent.
-struct NotifiedMarks {
+struct NotifiedMarks: Sendable {
     private var reasons: [RecoveryHold.Reason] = []
 
     /// - Parameter key: of the resource that the notification is about.

@@ -4,6 +4,7 @@ import FHIRSearch
 import FHIRValidation
 import JSON
 import NIOHTTP1
+import Primitives
 import RecordModel
 
 /// The channel and criteria of a Subscription that this server can serve (FHIR R4 subscription.html, "REST Hook").
@@ -117,6 +118,14 @@ struct RestHook: Sendable {
         return try request(
             .PUT, endpoint.appending(path), marks.added(toResource: resource.rendered),
             about: resource.version)
+    }
+
+    /// R4 defines none, so this is the counterpart of the `PUT`: what the subscriber needs to keep its copy right.
+    func notification(ofRemoval key: Bytes) -> HookRequest {
+        ping
+            ?? HookRequest(
+                method: .DELETE, endpoint: endpoint.appending(String(decoding: key, as: UTF8.self)),
+                headers: headers, body: [], timeout: timeout)
     }
 
     /// - Parameter change: nil for a handshake or a heartbeat.

@@ -28,6 +28,11 @@ package struct SubscriptionSettings: Sendable {
         hosts.contains { $0.name == host && ($0.port ?? port) == port }
     }
 
+    /// Time between a worker's looks at the links in other partitions and in the registry; nil if there are none.
+    func linkInterval(among others: Int) -> Duration? {
+        others == 0 ? nil : .milliseconds(250) * min(max(others, 4), 20)
+    }
+
     func delay(afterFailures count: Int) -> Duration {
         Backoff(from: retryDelay, to: retryDelayMax).pause(afterFailures: count)
     }

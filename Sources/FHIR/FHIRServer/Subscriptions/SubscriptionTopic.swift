@@ -93,14 +93,9 @@ package struct ResourceChange: Sendable {
             guard let record = version?.content, record.matchesChecksum else { return nil }
             return Resource.parse(record.value, as: key, revision: record.modRevision)
         }
-        if change.previousRevision > .none, change.position.revision <= reader.historyFloor {
-            throw SubscriptionScan.erased(from: change.previousRevision)
-        }
         (id, position, timestamp) = (key.id, change.position, version.timestamp)
         written = tree(version)
-        previous = tree(
-            try reader.history(of: change.key, below: change.position, limit: 1, bytesMax: .max)
-                .versions.first)
+        previous = tree(try ChangeWalk.versions(before: change, limit: 1, in: view).first)
         let newest = try reader.history(of: change.key, limit: 2).first { $0.content != nil }
         latest = newest?.position == position ? written : tree(newest)
         do {

@@ -16,7 +16,7 @@ extension SubscriptionWorker {
         fileprivate let events: EventCount
         let lastNumber: Int?
         /// The first change that has not been counted completely.
-        fileprivate(set) var position: VersionPosition
+        fileprivate(set) var place: ChangePlace
         /// The ids of the events of that change that have been counted.
         fileprivate(set) var counted: [String]
         fileprivate var count: Int = 0
@@ -41,17 +41,17 @@ extension SubscriptionWorker {
             backlog = Backlog(
                 epoch: cursor.epoch, definition: PendingRetry.definition(of: subscription),
                 events: events, lastNumber: events.lastNumber(in: replica.number),
-                position: scan.position, counted: delivered,
+                place: scan.place, counted: delivered,
                 stored: events.waiting[replica.number] ?? 0, storeAt: now)
         }
         guard var next = backlog else { return false }
-        next.position = scan.position
+        next.place = scan.place
         if let notification = scan.notification {
             if !next.events.hasNumber(at: scan.position, in: replica.number) { next.count += 1 }
             if let id = notification.unfinished {
                 next.counted.append(id)
             } else {
-                (next.position, next.counted) = (scan.position.successor, [])
+                (next.place, next.counted) = (scan.place.successor, [])
             }
         }
         if scan.isAtEnd ? next.count != next.stored : next.count - next.stored >= Backlog.batch {

@@ -34,6 +34,9 @@ extension SubscriptionWorker {
                 try await setStatus("active", of: subscription)
                 return true
             }
+            if scan.place.needsSaving(over: cursor.place) {
+                guard try await saveCursor() else { return true }
+            }
             guard try await send(notification, of: scan, subscription, cursor, clock) else {
                 return false
             }
@@ -42,7 +45,7 @@ extension SubscriptionWorker {
                 delivered.append(id)
             } else {
                 delivered = []
-                progress?.position = scan.position.successor
+                progress?.place = scan.place.successor
             }
             save(by: clock() + settings.saveInterval)
         } else if !scan.isAtEnd {
@@ -130,7 +133,10 @@ extension SubscriptionWorker {
         var cause: String
         do throws(HookError) {
             let received = try await client.send(request)
-            if (200..<300).contains(received.status) {
+            // The subscriber has no such resource, or keeps to R4 and takes no deletions.
+            let isDone: Bool =
+                request.method == .DELETE && [404, 405, 410, 501].contains(received.status)
+            if (200..<300).contains(received.status) || isDone {
                 sentAt = clock()
                 return true
             }

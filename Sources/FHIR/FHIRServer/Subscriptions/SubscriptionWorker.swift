@@ -24,7 +24,9 @@ package struct SubscriptionWorker: Sendable {
     struct Progress {
         /// The cursor's `createRevision`, which changes when the Subscription is switched off and on.
         var epoch: Revision
-        var position: VersionPosition
+        var place: ChangePlace
+        /// The cursor's place from which it went on. If that has changed, another leader has been at work.
+        var stored: ChangePlace
     }
 
     private struct Reading {
@@ -37,6 +39,7 @@ package struct SubscriptionWorker: Sendable {
         var isBlocked = false
         /// The count that the scan continues.
         var backlog: Backlog?
+        var request: SubscriptionScan.Request?
         /// nil if the worker is blocked and counts nothing.
         var scan: Result<SubscriptionScan, FHIRFailure>?
         /// Set until the Subscription has been marked after a restore.
@@ -55,6 +58,8 @@ package struct SubscriptionWorker: Sendable {
     /// A restore is a reason to search, even if nothing has been written since.
     var owesPing = false
     private var saveAt: ContinuousClock.Instant?
+    /// When to look for changed links in other partitions and in the registry; nil if none matter.
+    private var lookAt: ContinuousClock.Instant?
     /// When the endpoint last accepted a request of this worker; nil if it has not.
     var sentAt: ContinuousClock.Instant?
     /// For a heartbeat, or to store the backlog.
@@ -97,7 +102,7 @@ package struct SubscriptionWorker: Sendable {
         else {
             // It was removed or switched off by a write that left its cursor.
             if reading.cursor != nil {
-                try await changeCursor(reading, .deleteRange(SubscriptionCursor.deletion(id)))
+                try await deleteCursor(reading)
             }
             return .wait(until: nil)
         }
@@ -138,6 +143,13 @@ package struct SubscriptionWorker: Sendable {
         // Only the first partition sends the handshake, or changes the status before that.
         let isFollowing: Bool = awaitsHandshake && !replica.storesSubscriptions
         if !isFollowing { isHeldBack = false }
+        var look: ContinuousClock.Instant?
+        if case .success(let scan)? = reading.scan {
+            if scan.isAtEnd, reading.request?.looksElsewhere == true {
+                lookAt = settings.linkInterval(among: scan.place.others).map { clock() + $0 }
+            }
+            look = lookAt.map { max($0, clock() + .milliseconds(50)) }
+        }
         switch reading.scan {
         case nil: break
         case .failure(let failure)?:
@@ -150,9 +162,15 @@ package struct SubscriptionWorker: Sendable {
             backlog = reading.backlog
             isBusy = try await count(scan, subscription, cursor, at: clock())
         case .success(let scan)?:
-            progress = Progress(epoch: reading.cursorRecord.createRevision, position: scan.position)
+            progress = reading.cursor.map {
+                Progress(
+                    epoch: reading.cursorRecord.createRevision, place: scan.place, stored: $0.place)
+            }
             // A stored cursor below the floor would tell the next leader that changes were lost.
-            let isBelowFloor = reading.cursor.map { $0.position.revision < reading.historyFloor }
+            let isBelowFloor = reading.cursor.map {
+                $0.place.position.revision < reading.historyFloor
+                    || scan.place.hasOutlived($0.place)
+            }
             if scan.hasSkipped || isBelowFloor == true {
                 save(by: clock() + settings.skippingSaveInterval)
             }
@@ -162,7 +180,7 @@ package struct SubscriptionWorker: Sendable {
                 if scan.hook.changes != nil, isBlocked(subscription, at: clock()) { isBusy = true }
             }
         }
-        if let due = saveAt, due <= clock() { try await saveCursor(reading) }
+        if let due = saveAt, due <= clock() { try await saveCursor() }
         if isBusy { return .proceed }
         // An hour at most, because the wall clock may be set meanwhile.
         let end = remaining.map { clock() + min($0, .seconds(3_600)) }
@@ -171,7 +189,7 @@ package struct SubscriptionWorker: Sendable {
             subscription.tree["status"] == "error" ? .seconds(5) : .milliseconds(250)
         let poll: ContinuousClock.Instant? = isHeldBack ? clock() + pause : nil
         let retry: ContinuousClock.Instant? = isFollowing ? nil : backoff?.until
-        return .wait(until: [retry, saveAt, wakeAt, end, poll].compactMap(\.self).min())
+        return .wait(until: [retry, saveAt, wakeAt, end, poll, look].compactMap(\.self).min())
     }
 
     private func isBlocked(_ subscription: Resource, at now: ContinuousClock.Instant) -> Bool {
@@ -188,7 +206,7 @@ package struct SubscriptionWorker: Sendable {
     private func read(at now: ContinuousClock.Instant) async throws(FHIRFailure) -> Reading? {
         let mode =
             try await server.gatekeeper?.policyMode().mapError { FHIRFailure($0) }.get() ?? .off
-        return try await replica.withView { [self] view -> Reading? in
+        var found: Reading? = try await replica.withView { [self] view -> Reading? in
             guard let record = try view.reader.record(SubscriptionCursor.key(id), at: nil) else {
                 return nil
             }
@@ -221,64 +239,72 @@ package struct SubscriptionWorker: Sendable {
                         "The Subscription expired at \(expiry.text). Notifications wait until its creator writes it again with a valid token"
                     )
                 }
-                var start = cursor.position
-                if let progress, progress.epoch == record.createRevision {
-                    start = max(start, progress.position)
+                var start: ChangePlace = cursor.place
+                if let progress, progress.epoch == record.createRevision,
+                    progress.stored.equals(start)
+                {
+                    start = progress.place
                 }
                 if reading.isBlocked, backlog?.applies(to: subscription, cursor) == true {
                     reading.backlog = backlog
                 }
-                view.base = server.database.presentBase(cursor.base)
+                let base: String = server.database.presentBase(cursor.base)
                 let hook = try RestHook(subscription.treeWithSecrets, server)
-                let audience: ViewPolicy.Audience = try SubscriptionGrants.audience(
-                    of: subscription.record, needing: hook.topic?.right, mode, replica.db)
-                reading.scan = .success(
-                    try SubscriptionScan(
-                        hook, for: audience, from: reading.backlog?.position ?? start,
-                        delivered: reading.backlog?.counted ?? delivered,
-                        root: FHIRBase.root(of: view.base, mount: server.mount), in: view
-                    ))
-            } catch let failure as FHIRFailure {
-                reading.scan = .failure(failure)
-            } catch let failure as RecordReadFailure {
-                throw failure
+                reading.request = SubscriptionScan.Request(
+                    hook: hook, base: base, root: FHIRBase.root(of: base, mount: server.mount),
+                    start: reading.backlog?.place ?? start,
+                    delivered: reading.backlog?.counted ?? delivered,
+                    looksElsewhere: lookAt.map { $0 <= now } ?? true
+                ) { [db = replica.db] in
+                    try SubscriptionGrants.audience(
+                        of: subscription.record, needing: hook.topic?.right, mode, db)
+                }
             } catch {
                 reading.scan = .failure(FHIRFailure(wrapping: error))
             }
             return reading
         }
+        guard let request = found?.request else { return found }
+        do throws(FHIRFailure) {
+            found?.scan = .success(try await SubscriptionScan.run(request, in: replica))
+        } catch {
+            guard !error.isTransient else { throw error }
+            found?.scan = .failure(error)
+        }
+        return found
     }
 
     mutating func save(by deadline: ContinuousClock.Instant) {
         saveAt = min(saveAt ?? deadline, deadline)
     }
 
-    private mutating func saveCursor(_ reading: Reading) async throws(FHIRFailure) {
-        if let progress, let cursor = reading.cursor,
-            progress.epoch == reading.cursorRecord.createRevision,
-            progress.position > cursor.position
-        {
-            let put = replica.put(cursor, of: id, at: progress.position)
-            guard try await changeCursor(reading, .put(put)) else { return }
+    /// - Returns: false if the cursor is no longer the one from which the worker went on.
+    @discardableResult mutating func saveCursor() async throws(FHIRFailure) -> Bool {
+        if let own = progress, !own.place.equals(own.stored) {
+            guard
+                try await replica.move(
+                    cursorOf: id, created: own.epoch, from: own.stored, to: own.place)
+            else {
+                progress = nil
+                return false
+            }
+            progress?.stored = own.place
         }
         saveAt = nil
+        return true
     }
 
-    /// - Returns: false if the cursor has changed since it was read.
-    @discardableResult
-    private func changeCursor(_ reading: Reading, _ operation: Operation)
-        async throws(FHIRFailure) -> Bool
-    {
-        let record = reading.cursorRecord
-        var compares = Precondition.version(record.modRevision).compares(record.key)
-        if case .deleteRange = operation {
-            // A client that switches the Subscription on again keeps a cursor that exists.
-            let key = KeptResource.key("Subscription", id)
-            compares.append(
-                Compare(
-                    range: .key(key), relation: .less, target: .modRevision(reading.revision.next)))
-        }
-        return try await replica.execute(TxnRequest(compares: compares, success: [operation]))
-            .result.succeeded
+    private func deleteCursor(_ reading: Reading) async throws(FHIRFailure) {
+        let record: Record = reading.cursorRecord
+        // A client that switches the Subscription on again keeps a cursor that exists.
+        let isUnwritten = Compare(
+            range: .key(KeptResource.key("Subscription", id)), relation: .less,
+            target: .modRevision(reading.revision.next))
+        _ = try await replica.execute(
+            TxnRequest(
+                compares: Precondition.version(record.modRevision).compares(record.key) + [
+                    isUnwritten
+                ],
+                success: [.deleteRange(SubscriptionCursor.deletion(id))]))
     }
 }

@@ -17,7 +17,10 @@ extension PatientEvent {
         // A copy at the old practice must learn of the restriction.
         let startsHere =
             isRestricted(written) || written.flatMap(PatientIdentity.successor(of:)) != nil
-        return startsHere && !merged.values.contains(where: restrictsSurvivor)
+        // It must also learn that the patient left it, although a restriction has followed since.
+        let hasLeft: Bool =
+            isRestricted(latest) && shownPractice(of: previous) != shownPractice(of: written)
+        return (startsHere || hasLeft) && !merged.values.contains(where: restrictsSurvivor)
             ? shownPractice(of: previous) : []
     }
 
