@@ -10,6 +10,8 @@ package struct FHIRPathError: Error, Equatable, Sendable, CustomStringConvertibl
         case evaluation
         /// One of `FHIRPathLimits` was exceeded.
         case limit
+        /// In a view, the result depends on the true value of a quantity such as "<15".
+        case undecided
     }
 
     package var kind: Kind
@@ -25,6 +27,13 @@ package struct FHIRPathError: Error, Equatable, Sendable, CustomStringConvertibl
     }
 
     static func evaluation(_ message: String) -> Self { Self(.evaluation, message) }
+
+    static func undecided(_ user: String) -> Self {
+        Self(
+            .undecided,
+            "the result of \(user) is unknown, because a Quantity has a comparator and so no exact value. "
+                + "Say what holds for it, as in iif(comparator.exists(), ..., ...)")
+    }
 }
 
 /// Bounds on time, memory and stack. Exceeding one throws an error of kind `limit`.

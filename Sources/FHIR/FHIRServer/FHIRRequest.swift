@@ -34,6 +34,7 @@ struct FHIRRequest: Sendable {
     /// The response is the whole resource in compact JSON, so a read may set `FHIRAnswer.text`.
     var takesStoredText = false
     var acceptedTable = TableAcceptance.any
+    var pseudonymKey: PseudonymKey?
     /// What full URLs start with, without a slash at the end.
     var base: String
 

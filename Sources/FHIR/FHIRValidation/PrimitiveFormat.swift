@@ -3,9 +3,9 @@ import FHIRSchema
 
 /// The lexical rules and ranges of the primitive types (R4 "Data Types", section 2.24.0.1).
 /// They are written out because regular expressions are too slow for every write.
-enum PrimitiveFormat {
+package enum PrimitiveFormat {
     /// Whether text that is not empty is a value of the type.
-    static func accepts(_ text: String, as type: PrimitiveType) -> Bool {
+    package static func accepts(_ text: String, as type: PrimitiveType) -> Bool {
         text.withBytes { bytes in
             switch type {
             case .string, .markdown, .xhtml: true

@@ -2,6 +2,7 @@ import Foundation
 import JSON
 import NHSRecords
 import NIOHTTP1
+import TextFiles
 
 /// A client of SQL on FHIR's `$sql-run`.
 package struct ViewClient {
@@ -13,6 +14,8 @@ package struct ViewClient {
         package var patients: [String] = []
         package var group: String?
         package var limit: Int?
+        /// The file with the key of `getPseudonym()`.
+        package var keyFile: String?
 
         package init() {}
     }
@@ -26,15 +29,18 @@ package struct ViewClient {
         (client, self.notify) = (servers, notify)
     }
 
-    /// - Parameter view: the name of a built-in view, or a file.
-    package static func definition(of view: String) throws -> JSONValue {
-        var text: [UInt8] = Array((PrescriptionViews.all[view] ?? "").utf8)
+    /// - Parameters:
+    ///   - view: the name of a built-in view, or a file.
+    ///   - withPseudonyms: a built-in view gets the column `patient`.
+    package static func definition(of view: String, withPseudonyms: Bool) throws -> JSONValue {
+        let builtIn: [String: String] = PrescriptionViews.all(withPseudonyms: withPseudonyms)
+        var text: [UInt8] = Array((builtIn[view] ?? "").utf8)
         do {
             if text.isEmpty {
                 text = try ByteStream(file: OpenFile(reading: view)).read(definitionBytesMax + 1)
             }
         } catch {
-            let names = PrescriptionViews.all.keys.sorted().joined(separator: ", ")
+            let names = builtIn.keys.sorted().joined(separator: ", ")
             throw ToolError("\(view): \(error). The built-in views are \(names)")
         }
         guard text.count <= definitionBytesMax else {
@@ -49,15 +55,25 @@ package struct ViewClient {
     /// Blocks.
     ///
     /// - Parameters:
-    ///   - view: as for `definition(of:)`, or `Library/ID`.
+    ///   - view: as for `definition`, or `Library/ID`.
     ///   - path: nil for standard output. The file appears only when it is complete.
     package func run(_ view: String, _ options: Options, to path: String?) throws {
         let body: JSONValue = [
             "resourceType": "Parameters", "parameter": .array(try Self.parameters(view, options)),
         ]
+        var headers: HTTPHeaders = ["Accept": "*/*", "Prefer": "error-line"]
+        if let file = options.keyFile {
+            let key: String = try TextFile.read(file, bytesMax: 1_024).filter { !$0.isWhitespace }
+            // Any other file may be another secret, or break the header.
+            guard key.utf8.count == 64, key.allSatisfy(\.isHexDigit) else {
+                throw ToolError(
+                    "\(file) must hold 64 hexadecimal digits, as from: openssl rand -hex 32")
+            }
+            headers.add(name: "X-Pseudonym-Key", value: key)
+        }
         let table = try TableFile(path)
         let response = try client.send(
-            .POST, "$sql-run", headers: ["Accept": "*/*", "Prefer": "error-line"],
+            .POST, "$sql-run", headers: headers,
             body: body.serialized(), isRead: true
         ) { offset, bytes in
             try table.receive(bytes, at: offset)
@@ -81,7 +97,10 @@ package struct ViewClient {
         if view.hasPrefix("Library/") {
             all.append(reference("subjectReference", view))
         } else {
-            all.append(["name": "subjectResource", "resource": try definition(of: view)])
+            all.append([
+                "name": "subjectResource",
+                "resource": try definition(of: view, withPseudonyms: options.keyFile != nil),
+            ])
         }
         all += options.patients.map { reference("patient", "Patient/\($0)") }
         if let group = options.group { all.append(reference("group", "Group/\(group)")) }

@@ -1,10 +1,12 @@
 """SQL on FHIR: views, `$sql-run`, `$sql-export` and `spinectl fhir view` (docs/reference/fhir-views.md)."""
 
 import base64
+import hmac
 import http.client
 import itertools
 import json
 import random
+import secrets
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -15,7 +17,7 @@ from FHIR.views import JSON, columns, ids, parameter, parameters, refuses, rows,
 from Harness.checks import check
 from Harness.cluster import BASES, Cluster
 from lib import processes
-from lib.fhir import Server
+from lib.fhir import Answer, Server
 from lib.spinectl import Spinectl
 
 PUBLISHED = Path(__file__).resolve().parents[4] / "shared" / "fhir" / "sql-on-fhir"
@@ -69,7 +71,8 @@ def test_the_functions_and_constants_of_a_view(plain: Server) -> None:
     for path, expected in {
         "getResourceKey()": "ada", "contained.getResourceKey()": None, "generalPractitioner.getReferenceKey()": None,
         "managingOrganization.getReferenceKey(Organization)": "o", "managingOrganization.getReferenceKey('Patient')": None,
-        "generalPractitioner.resolve().gender": "other", "gender": None, "telecom.value.join(',')": "",
+        "generalPractitioner.resolve().gender": "other", "gender": None, "telecom.value.join(',')": None,
+        "telecom.value.join(',') & ''": "", "name.given.join()": "AdaAnn",
         "birthDate = %born": True, "%half * 3": 1.5, "%loinc": "urn:own", "%big + 1": 9000000001, "%noon < @T13:00:00": True,
         "birthDate.highBoundary()": "1984-02-29", "birthDate.lowBoundary(4)": "1984", "birthDate.lowBoundary(5)": None,
         "name[0].period.lowBoundary()": "2001-01-01T00:00:00.000+14:00", "name[0].period.highBoundary(8)": "2004-02-29",
@@ -144,7 +147,79 @@ def test_parameters_and_formats(plain: Server) -> None:
     refuses(plain.request("POST", "$sql-export", parameters(twice, twice), ASYNC), 400, "subject[1]: Each output needs a name")
     batch = {"resourceType": "Bundle", "type": "batch", "entry": [{"request": {"method": "POST", "url": "$sql-run"}, "resource": earlier}]}
     assert b"cannot be part of a Bundle" in plain.post("", batch).body
-    assert {"sql-run", "sql-export"} <= {each["name"] for each in json.loads(plain.get("metadata").body)["rest"][0]["operation"]}
+
+
+def test_each_parameter_of_the_specification_is_declared_or_refused(plain: Server) -> None:
+    def issue(answer: Answer) -> tuple[int, str, str]:
+        first = json.loads(answer.body)["issue"][0]
+        return answer.status, first["code"], first.get("expression", [""])[0]
+
+    def export(*listed: JSON, **named: object) -> Answer:
+        return plain.request("POST", "$sql-export", parameters(*listed, **named), ASYNC)
+
+    statement, shared = json.loads(plain.get("metadata").body), "_format header patient group _since"
+    listed, definitions = {each["name"]: each for each in statement["rest"][0]["operation"]}, {f"#{each['id']}": each for each in statement["contained"]}
+    for code, name, inputs in (("$sql-run", "SQLRun", "subjectCanonical subjectReference subjectResource resource _limit"),
+                               ("$sql-export", "SQLExport", "subject clientTrackingId")):
+        own = definitions[listed[code]["definition"]]
+        assert own["base"] == f"http://hl7.org/fhir/uv/sql-on-fhir/OperationDefinition/{name}" and "ndjson, csv and json" in listed[code]["documentation"]
+        assert [each["name"] for each in own["parameter"] if each["use"] == "in"] == f"{inputs} {shared}".split()
+    inline = parameter("subjectResource", view(name="t"))
+    subject = parameter("subject", [inline])
+    for name, value, code in (("source", "s3://b", "not-supported"), ("context", view(), "invalid"), ("parameters", parameters(), "invalid"),
+                              ("_format", "parquet", "not-supported")):
+        assert issue(run(plain, view(), **{name: value})) == issue(export(subject, **{name: value})) == (400, code, name)
+    groups = [parameter("group", f"Group/{name}") for name in "ab"]
+    for answer, expected in (
+            (export(subject, _limit=1), (400, "invalid", "_limit")), (export(subject, _format="fhir"), (400, "invalid", "_format")),
+            (export(subject, resource=ADA), (400, "not-supported", "resource")), (export(subject, *groups), (400, "not-supported", "group")),
+            (export(header=True), (400, "required", "subject")), (export(subject, subject), (400, "invalid", "subject")),
+            (export(subject=[inline, parameter("parameters", parameters())]), (400, "invalid", "parameters")),
+            (export(subject=[parameter("name", "t")]), (400, "invalid", "subject")),
+            (export(subject=[parameter("subjectReference", "Library/none")]), (404, "not-found", "subject")),
+            (export(subject=[parameter("subjectResource", view("Nonsense"))]), (422, "invalid", "subject")),
+            (plain.get("$sql-export"), (400, "required", "")), (plain.get("$sql-run", **ANY), (400, "required", "subject")),
+            (plain.get("$sql-run?subjectResource=x", **ANY), (400, "invalid", "subjectResource"))):
+        assert issue(answer) == expected, answer
+
+
+def test_a_result_with_a_comparator_is_never_left_out_in_silence(plain: Server) -> None:
+    def result(text: str) -> JSON:
+        limit = text.lstrip("<=>")
+        quantity = {"value": int(limit), "system": "http://unitsofmeasure.org", "code": "mL/min"}
+        return {"resourceType": "Observation", "status": text, "valueQuantity": quantity | ({"comparator": text.removesuffix(limit)} if limit != text else {})}
+
+    def select(*conditions: str, among: str) -> Answer:
+        table = view("Observation", columns(id="status"), where=[{"path": each} for each in conditions])
+        return run(plain, table, *map(result, among.split()))
+
+    low = "value.ofType(Quantity) < 30 'mL/min'"
+    assert ids(select(low, among="12 45 <15 <30 >=30 >90")) == ["12", "<15", "<30"]
+    assert ids(select("value != 20 'mL/min'", among="20 <15 >20")) == ["<15", ">20"]
+    for path in (low, f"({low}).not()", "value.where($this < 30 'mL/min').exists()", "value = 20 'mL/min'", "value !~ 20 'mL/min'",
+                 "value in (20 'mL/min' | 70 'mL/min')", "value * 2 < 200 'mL/min'", "value.toQuantity('L/min') < 1 'L/min'"):
+        refuses(select(path, among="12 <60"), 422, "resource[1]: where[0].path: the result of")
+    assert ids(select(low, "status != '<60'", among="12 <60")) == ["12"]
+    stated = "value.ofType(Quantity).select(iif(comparator.exists(), comparator.startsWith('<'), $this < 30 'mL/min'))"
+    assert ids(select(stated, among="12 45 <60 >20")) == ["12", "<60"]
+
+
+def test_a_value_must_have_the_type_of_its_column(plain: Server) -> None:
+    def typed(kind: str, path: str, **more: object) -> JSON:
+        return {"column": [{"name": "c", "type": kind, "path": path, **more}]}
+
+    big = [{"name": "big", "valueInteger64": "9000000000"}]
+    for kind, right, wrong in (
+            ("integer", "2", "1.5"), ("integer", "-2", "%big"), ("integer64", "%big", "1.5"), ("positiveInt", "1", "0"), ("unsignedInt", "0", "-1"),
+            ("decimal", "2", "'2'"), ("boolean", "active", "'true'"), ("date", "birthDate", "now()"), ("date", "'2024-02-29'", "name[0].family"),
+            ("dateTime", "birthDate", "@2024-03-01T09:30"), ("instant", "now()", "birthDate"), ("time", "@T09:30:00", "birthDate"),
+            ("id", "id", "managingOrganization.reference"), ("code", "'a b'", "' a'"), ("uri", "'urn:a'", "'a b'"), ("base64Binary", "'QQ=='", "id"),
+            ("HumanName", "name[0]", "managingOrganization")):
+        assert len(rows(run(plain, view("Patient", typed(kind, right), constant=big), ADA))) == 1
+        for collection in (False, True):
+            refuses(run(plain, view("Patient", typed(kind, wrong, collection=collection), constant=big), ADA), 422, f"has the type {kind},")
+    for other in (typed("string", "id"), columns(c="id"), typed("date", "birthDate", collection=True)):
+        refuses(run(plain, view("Patient", {"unionAll": [typed("date", "birthDate"), other]}), ADA), 422, "with the same type")
 
 
 def test_text_that_would_start_a_formula_stays_text(plain: Server) -> None:
@@ -272,6 +347,16 @@ def test_stored_resources_are_read_at_one_moment(clusters: Any, spinectl: Spinec
         assert sorted(written.split()) == ["id", *everybody[:28], "p29", "p30"]
         assert spinectl.ok(*command, "--patient", "p01", "--patient", "p01", "--format", "ndjson").stdout == '{"id":"p01"}\n'
         spinectl.fails("fhir", "view", "nonsense", "--url", second.fhir, saying="The built-in views are prescription_steps, prescriptions")
+    with check("each member gives the same pseudonyms"):
+        key, key_file, masked = secrets.token_hex(32), folder / "key", view("Patient", columns(id="getPseudonym()"))
+        expected = sorted(hmac.new(bytes.fromhex(key), f"Patient/{each}".encode(), "sha256").hexdigest() for each in written.split()[1:])
+        key_file.write_text(f"{key}\n")
+        definition.write_text(json.dumps(masked))
+        assert sorted(spinectl.ok(*command, "--no-header", "--pseudonym-key-file", key_file).stdout.split()) == expected
+        with closing(Server(third.fhir)) as other:
+            assert ids(run(other, masked, headers={"X-Pseudonym-Key": key})) == expected
+        spinectl.fails(*command, saying="needs your key")
+        spinectl.fails(*command, "--pseudonym-key-file", definition, saying="64 hexadecimal digits")
     with check("a late failure names its cause, and never looks like a whole table"):
         last = written.split()[-1]
         failing = view("Patient", columns(id=f"iif(id = '{last}', 1 | 2, id)"))
@@ -296,7 +381,7 @@ def test_a_view_warns_of_doubtful_records(clusters: Any, base: str) -> None:
     store(server, *({"resourceType": "Patient", "id": name} for name in "ab"))
     assert server.request("POST", f"Patient/$merge?{pair}").status == 200
     store(server, {"resourceType": "Observation", "id": "o", "status": "final", "code": {"text": "x"}, "subject": {"reference": "Patient/b"}})
-    assert "warning" not in run(server, marked).headers and rows(run(server, marked)) == [{"marks": ""}]
+    assert "warning" not in run(server, marked).headers and rows(run(server, marked)) == [{"marks": None}]
     assert server.request("POST", f"Patient/$unmerge?{pair}").status == 200
     assert "doubtful" in run(server, marked).headers["warning"] and "merge-" in rows(run(server, marked))[0]["marks"]
     for hiding in (view("Observation"), view("Observation", columns(tags="meta.tag.where(system = 'urn:ward').code.join(' ')"))):

@@ -2,6 +2,7 @@
 
 import base64
 import gzip
+import hmac
 import json
 import random
 import secrets
@@ -9,6 +10,7 @@ import socket
 import time
 
 import pytest
+from FHIR import views
 from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery
 from Harness.calls import PATIENCE, eventually, failure
 from Harness.checks import check
@@ -131,6 +133,14 @@ def test_each_base_has_its_own_resources(shared):
             assert family(server, "ada") == base and search(server, f"Patient?family:exact={base}") == ["ada"]
             assert expect(200, server.get("metadata"))["implementation"]["url"] == url(node, base)
     assert search(at(storage, ERS), f"Patient?family:exact={EPS}") == []
+
+
+def test_a_key_for_pseudonyms_is_forwarded_and_never_logged(shared):
+    site, storage = shared
+    key, masked = secrets.token_hex(32), views.view("Patient", views.columns(id="getPseudonym()"))
+    found = views.ids(served(lambda: views.run(at(storage, ERS), masked, patient="Patient/ada", headers={"X-Pseudonym-Key": key})))
+    assert found == [hmac.new(bytes.fromhex(key), b"Patient/ada", "sha256").hexdigest()]
+    assert not any(key in (node.folder / "log").read_text(errors="replace") for node in site.nodes)
 
 
 def test_a_forwarded_request_is_checked_and_never_cached(shared):

@@ -1,10 +1,12 @@
 """The built-in views of prescriptions agree with the tracker, and load into DuckDB as the manual says."""
 
 import csv
+import hmac
 import io
 import json
 import os
 import re
+import secrets
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -41,8 +43,8 @@ def scene(module_clusters: Any, binaries: Path) -> tuple[Spinectl, e.EPS, list[r
     return Spinectl(binaries, {"SPINE_FHIR_URL": node.fhir}), eps, made
 
 
-def table(ctl: Spinectl, name: str) -> list[dict[str, str]]:
-    return list(csv.DictReader(io.StringIO(ctl.ok("fhir", "view", name).stdout)))
+def table(ctl: Spinectl, *arguments: object) -> list[dict[str, str]]:
+    return list(csv.DictReader(io.StringIO(ctl.ok("fhir", "view", *arguments).stdout)))
 
 
 def test_the_state_is_the_trackers_also_after_an_expiry(scene: tuple[Spinectl, e.EPS, list[rx.Prescription]]) -> None:
@@ -54,6 +56,15 @@ def test_the_state_is_the_trackers_also_after_an_expiry(scene: tuple[Spinectl, e
     steps = [(row["step"], row["kind"], row["issue"], row["state_code"], row["organisation"])
              for row in table(ctl, "prescription_steps") if row["prescription"] == made[3].id]
     assert steps == [("1", "order", "1", "0001", "Y99999"), ("2", "release", "1", "0002", "FA001"), ("3", "dispense", "1", "0006", "FA001")]
+
+
+def test_a_key_adds_the_patients_pseudonym(scene: tuple[Spinectl, e.EPS, list[rx.Prescription]], folder: Path) -> None:
+    ctl, _, made = scene
+    key = secrets.token_bytes(32)
+    (folder / "key").write_text(key.hex())
+    for name in ("prescriptions", "prescription_steps"):
+        found = {row["prescription"]: row["patient"] for row in table(ctl, name, "--pseudonym-key-file", folder / "key")}
+        assert found == {each.id: hmac.new(key, each.patient.encode(), "sha256").hexdigest() for each in made}
 
 
 def test_only_a_waiting_prescription_follows_the_clock(scene: tuple[Spinectl, e.EPS, list[rx.Prescription]]) -> None:

@@ -136,9 +136,42 @@ import Testing
             referenceRange[0].low = 1 'g' ==> {}
             value > 4 'g' ==> {}
             value = 5 'g' ==> false
+            value < 6 'm' ==> {}
+            value.comparable(1 'kg') ==> true
             referenceRange[1].high.value * 100 ==> 1.00
             code ~ method and code != method and code !~ bodySite ==> true
             """, on: observation)
+    }
+
+    /// The model tries the values that each side may stand for, in halves from 0 to 4.
+    @Test func aComparatorDecidesWhatAllItsValuesAgreeOn() throws {
+        let tests: [String: (Int, Int) -> Bool] = [
+            "<": (<), "<=": (<=), ">": (>), ">=": (>=), "=": (==),
+        ]
+        let sides: [(String, Int)] = tests.keys.flatMap { [($0, 1), ($0, 2), ($0, 3)] }
+        func values(_ side: (String, Int)) -> [Int] {
+            (0...8).filter { tests[side.0]?($0, 2 * side.1) == true }
+        }
+        func component(_ side: (String, Int), _ zeroes: String, _ unit: String) -> String {
+            let comparator: String = side.0 == "=" ? "" : #""comparator": "\#(side.0)","#
+            return
+                #"{"valueQuantity": {\#(comparator) "value": \#(side.1)\#(zeroes), "system": "http://unitsofmeasure.org", "code": "\#(unit)"}}"#
+        }
+        for a in sides {
+            for b in sides {
+                let both: String = component(a, "", "g") + "," + component(b, "000", "mg")
+                // Two that have comparators are equal only element by element.
+                let lines: [String] = tests.filter { $0.key != "=" || a.0 == "=" || b.0 == "=" }.map
+                { name, test in
+                    let results = Set(values(a).flatMap { x in values(b).map { test(x, $0) } })
+                    let expected: String = results.count == 1 ? "\(results.contains(true))" : "{}"
+                    return "component[0].value \(name) component[1].value ==> \(expected)"
+                }
+                expectOutcomes(
+                    lines.joined(separator: "\n"),
+                    on: try resource(#"{"resourceType": "Observation", "component": [\#(both)]}"#))
+            }
+        }
     }
 
     @Test func malformedResourcesCanBeNavigated() throws {

@@ -3,6 +3,7 @@ import FHIRCore
 import FHIRProfiles
 import FHIRSearch
 import FHIRTerminology
+import JSON
 import Primitives
 import RecordModel
 
@@ -53,6 +54,16 @@ package struct AuditedView {
         try view.referrers(of: key, limit: 2).first { $0.key != key }.map {
             try db.name(of: $0.key, in: view) ?? "Another resource"
         }
+    }
+
+    /// The person whom a Reference names, after all merges. The caller needs the scopes for all Patients.
+    package func currentPatient(of reference: JSONValue) throws -> CurrentPatient? {
+        let found: CurrentPatient? = try view.patientRecords.currentPatient(of: reference)
+        switch found {
+        case .number(let name)?, .id(let name)?: db.audit?.note(patients: [name])
+        case nil: break
+        }
+        return found
     }
 
     /// Whether a recovery hold has kept a resource from the caller.

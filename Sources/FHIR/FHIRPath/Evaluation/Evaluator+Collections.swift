@@ -122,6 +122,7 @@ extension Evaluator {
         throws(FHIRPathError) -> Items
     {
         guard let item = try one.single(for: operation.label) else { return Items() }
+        if row != nil { try checkDecided(.in, one, set.items) }
         return Items(boolean: try set.contains(item, &budget))
     }
 

@@ -6,6 +6,7 @@ extension Evaluator {
         guard let (target, isTest) = function.conversion,
             let value = try input.single(for: function.label)?.operand(charging: &budget)
         else { return Items() }
+        if row != nil, !isTest, value.hasComparator { throw .undecided(function.label) }
         var result = value.converted(to: target)
         if let unit {
             guard let code = try unit.string(for: function.label) else { return Items() }

@@ -11,8 +11,10 @@ extension Evaluator {
         try budget.charge(Quantity.conversionSteps)
         if function == .abs { return try value.signed(value.quantity?.value.isNegative == true) }
         if function == .comparable {
-            guard let a = value.quantity, let b = other?.quantity else { return nil }
-            return .boolean(a.compare(b) != nil)
+            guard let a = QuantityRange(value), let b = other.flatMap(QuantityRange.init) else {
+                return nil
+            }
+            return .boolean(a.limit.compare(b.limit) != nil)
         }
         guard let number = value.number else { throw value.mismatch(function.label, "a number") }
         if let other, other.number == nil { throw other.mismatch(function.label, "a number") }

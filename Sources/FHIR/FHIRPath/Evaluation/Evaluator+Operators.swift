@@ -15,6 +15,7 @@ extension Evaluator {
     mutating func operate(
         _ operation: Operator, _ left: Items, _ right: Items
     ) throws(FHIRPathError) -> Items {
+        if row != nil { try checkDecided(operation, left, right) }
         switch operation {
         case .and, .or, .xor, .implies:
             let a = try left.truth(for: operation.label)
@@ -42,11 +43,11 @@ extension Evaluator {
             guard let a = try left.single(for: operation.label)?.operand(charging: &budget),
                 let b = try right.single(for: operation.label)?.operand(charging: &budget)
             else { return Items() }
-            if a.systemType == .quantity || b.systemType == .quantity {
+            if a.systemType == .quantity || b.systemType == .quantity || a.node != nil {
                 try budget.charge(Quantity.conversionSteps)
             }
             if operation.precedence == Operator.less.precedence {
-                return Items(boolean: try operation.order(a, b).map(operation.accepts))
+                return Items(boolean: try operation.compare(a, b))
             }
             if operation == .plus, case .string(let a) = a, case .string(let b) = b {
                 return Items(try concatenate(a, b))
@@ -65,7 +66,17 @@ extension Evaluator {
 }
 
 extension Operator {
-    fileprivate func accepts(_ order: Int) -> Bool {
+    /// For `<`, `<=`, `>` and `>=` on two operands; nil if the result is unknown.
+    func compare(_ a: FHIRPathValue, _ b: FHIRPathValue) throws(FHIRPathError) -> Bool? {
+        // A FHIR Quantity is still a node here if it has no value or has a comparator.
+        guard a.node?.isQuantity == true || b.node?.isQuantity == true else {
+            return try order(a, b).map(accepts)
+        }
+        let results: [Bool] = a.possibleOrders(with: b).map(accepts)
+        return results.allSatisfy { $0 == results[0] } ? results.first : nil
+    }
+
+    private func accepts(_ order: Int) -> Bool {
         switch self {
         case .less: order < 0
         case .lessOrEqual: order <= 0
@@ -75,7 +86,7 @@ extension Operator {
     }
 
     /// -1, 0 or 1; nil if the order is unknown.
-    fileprivate func order(_ a: FHIRPathValue, _ b: FHIRPathValue) throws(FHIRPathError) -> Int? {
+    private func order(_ a: FHIRPathValue, _ b: FHIRPathValue) throws(FHIRPathError) -> Int? {
         switch (a, b) {
         case (.integer(let a), .integer(let b)): return (Int(a) - Int(b)).signum()
         case (.string(let a), .string(let b)):
@@ -84,8 +95,6 @@ extension Operator {
         case (.temporal(let a), .temporal(let b)) where (a.kind == .time) == (b.kind == .time):
             return a.compare(b)
         default:
-            // A FHIR Quantity is still a node here if it has no value or has a comparator.
-            if a.node?.isQuantity == true || b.node?.isQuantity == true { return nil }
             guard let left = a.quantity, let right = b.quantity else { throw mismatch(a, b) }
             return left.compare(right)
         }

@@ -4,11 +4,7 @@ extension Evaluator {
         _ call: Call, _ input: Items, _ first: Items?, _ second: Items?
     ) throws(FHIRPathError) -> Items {
         let function = call.function
-        if function == .join {
-            let joined = try join(input, first?.string(for: "join()") ?? "")
-            // The tests of SQL on FHIR expect this, although FHIRPath's own do not.
-            return joined.isEmpty && row != nil ? [.string("")] : joined
-        }
+        if function == .join { return try join(input, first?.string(for: "join()") ?? "") }
         guard let text = try input.string(for: function.label) else { return Items() }
         try budget.charge(bytes: text.utf8.count)
         let scalars = text.unicodeScalars

@@ -8,6 +8,7 @@ struct RowContext {
     var index = 0
     /// Absolute references that start with this are local. It ends with a slash.
     var base: String
+    var patient: ViewEnvironment.PatientLookup
 }
 
 /// The functions that SQL on FHIR adds to FHIRPath.
@@ -37,6 +38,14 @@ extension Evaluator {
                 try budget.charge(bytes: text.utf8.count)
                 if let id = key(of: text, type: type) { keys.append(.string(id)) }
             }
+        case .getCurrentNhsNumber, .getPseudonym:
+            for item in input {
+                let reference: JSONValue = try Self.patientReference(item, for: function)
+                try budget.charge(Self.patientSteps)
+                if let text = row?.patient(reference, function == .getPseudonym) {
+                    keys.append(.string(text))
+                }
+            }
         default:
             let digits = try argument?.integer(for: function.label)
             guard let item = try input.single(for: function.label), argument == nil || digits != nil
@@ -44,6 +53,61 @@ extension Evaluator {
             return Items(try boundary(function, of: item, digits: digits))
         }
         return keys
+    }
+
+    /// This bounds the patients that one resource can ask for.
+    private static let patientSteps: Int = 200
+
+    /// A Reference with only the elements that can name a patient.
+    private static func patientReference(_ item: FHIRPathValue, for function: Function)
+        throws(FHIRPathError) -> JSONValue
+    {
+        var (reference, identifier): (JSONObject, JSONValue?) = (JSONObject(), nil)
+        switch item.node {
+        case let node? where node.type.code == "Reference":
+            for name in ["reference", "type"] { reference[name] = node.json[name] }
+            identifier = node.json["identifier"]
+        case let node? where node.type.code == "Identifier": identifier = node.json
+        // The id of a contained or bundled Patient may also be that of a stored one.
+        case let node? where node.type.code == "Patient" && node.parent == nil:
+            reference["reference"] = .string("Patient/" + (node.json["id"]?.string ?? ""))
+        default:
+            throw item.mismatch(
+                function.label, "a Reference, an Identifier or the view's own Patient")
+        }
+        if let system = identifier?["system"], let value = identifier?["value"] {
+            reference["identifier"] = ["system": system, "value": value]
+        }
+        return .object(reference)
+    }
+
+    /// Refuses an operation whose result a comparator leaves open. FHIRPath makes it empty, which would drop a row.
+    @inline(never)
+    mutating func checkDecided(_ operation: Operator, _ left: Items, _ right: Items)
+        throws(FHIRPathError)
+    {
+        try budget.charge((left.count + right.count) / 8)
+        guard left.contains(where: \.hasComparator) || right.contains(where: \.hasComparator)
+        else { return }
+        switch operation {
+        case .and, .or, .xor, .implies, .union, .concatenate: return
+        default: try budget.charge(left.count * right.count * Quantity.conversionSteps)
+        }
+        for a in left.compactMap(\.operand) {
+            for b in right.compactMap(\.operand) where a.hasComparator || b.hasComparator {
+                let orders: [Int] = a.possibleOrders(with: b)
+                let isOpen: Bool =
+                    switch operation {
+                    // Two that have comparators are compared element by element.
+                    case .equal, .notEqual, .equivalent, .notEquivalent, .in, .contains:
+                        a.hasComparator != b.hasComparator && orders.contains(0)
+                    case _ where operation.precedence == Operator.less.precedence:
+                        try !orders.isEmpty && operation.compare(a, b) == nil
+                    default: true
+                    }
+                if isOpen { throw .undecided(operation.label) }
+            }
+        }
     }
 
     /// Refuses a step to `data` that is in the document bucket, unless only its presence matters. It would look empty.

@@ -68,7 +68,11 @@ extension FHIRPathValue {
             if a !== b { pending.append((a, b)) }
             return true
         default:
-            guard let a = a.quantity, let b = b.quantity else { return false }
+            guard let a = a.quantity, let b = b.quantity else {
+                guard a.hasComparator || b.hasComparator else { return false }
+                try budget.charge(Quantity.conversionSteps)
+                return a.possibleOrders(with: b).contains(0) ? nil : false
+            }
             if a.unit != b.unit { try budget.charge(Quantity.conversionSteps) }
             return a.compare(b).map { $0 == 0 }
         }

@@ -16,6 +16,8 @@ enum Function: String, Sendable {
     case matchesFull, trim, split, join, comparable
     // Only in a view.
     case getResourceKey, getReferenceKey, lowBoundary, highBoundary
+    // Only in a view, and our own.
+    case getCurrentNhsNumber, getPseudonym
 
     enum Group { case iteration, collection, set, conversion, string, math, fhir, view }
 
@@ -40,7 +42,9 @@ enum Function: String, Sendable {
         case .extension, .hasExtension, .hasValue, .getValue, .resolve, .checkModifiers, .memberOf,
             .conformsTo, .htmlChecks, .subsumes, .subsumedBy:
             .fhir
-        case .getResourceKey, .getReferenceKey, .lowBoundary, .highBoundary: .view
+        case .getResourceKey, .getReferenceKey, .lowBoundary, .highBoundary, .getCurrentNhsNumber,
+            .getPseudonym:
+            .view
         }
     }
 

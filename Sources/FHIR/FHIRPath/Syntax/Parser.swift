@@ -9,6 +9,7 @@ struct Parser {
     private var cacheSlots = 0
     /// The instructions of all literal patterns so far, which bounds the compiled size.
     private var regexSize = 0
+    private var viewFunctions: Set<Function> = []
     /// nil outside a view.
     private var constants: [String: FHIRPathValue]?
 
@@ -19,13 +20,16 @@ struct Parser {
 
     /// An expression of a view, which has constants and further functions.
     ///
-    /// - Parameter regexSize: of the view's expressions so far.
-    static func parse(_ text: String, constants: [String: FHIRPathValue], regexSize: inout Int)
-        throws(FHIRPathError) -> Steps
-    {
+    /// - Parameters:
+    ///   - regexSize: of the view's expressions so far.
+    ///   - used: receives the further functions that it calls.
+    static func parse(
+        _ text: String, constants: [String: FHIRPathValue], regexSize: inout Int,
+        used: inout Set<Function>
+    ) throws(FHIRPathError) -> Steps {
         var parser = Parser(tokens: try Lexer.tokens(of: text))
         (parser.constants, parser.regexSize) = (constants, regexSize)
-        defer { regexSize = parser.regexSize }
+        defer { (regexSize, used) = (parser.regexSize, used.union(parser.viewFunctions)) }
         return try parser.whole()
     }
 
@@ -260,6 +264,7 @@ struct Parser {
         else {
             throw FHIRPathError(.semantic, "unknown function \(name)()")
         }
+        if function.group == .view { viewFunctions.insert(function) }
         let counts = function.argumentCounts
         guard counts.contains(arguments.count) else {
             let allowed = counts.map(String.init).joined(separator: " or ")

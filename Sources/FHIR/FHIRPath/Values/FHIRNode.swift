@@ -174,8 +174,12 @@ extension FHIRNode {
     var isQuantity: Bool { type.isSubtype(of: Self.quantityType) }
 
     private var quantity: Quantity? {
-        guard isQuantity, json["comparator"] == nil, case .number(let text) = json["value"],
-            let value = ExactDecimal(text)
+        isQuantity && json["comparator"] == nil ? statedQuantity : nil
+    }
+
+    /// The value and unit of a Quantity, without its comparator.
+    var statedQuantity: Quantity? {
+        guard isQuantity, case .number(let text) = json["value"], let value = ExactDecimal(text)
         else { return nil }
         let (system, code) = (json["system"]?.string, json["code"]?.string)
         if system == Self.ucumSystem, let code { return Quantity(value, .ucum(code)) }

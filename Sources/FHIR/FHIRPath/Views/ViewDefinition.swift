@@ -14,6 +14,8 @@ package struct ViewDefinition: Sendable {
         var path: Path
         var isCollection: Bool
         var type: TypeDefinition?
+        /// The type is `integer64`, which R4 lacks, so `type` is `integer`.
+        var isLong = false
     }
 
     struct Selection: Sendable {
@@ -35,6 +37,9 @@ package struct ViewDefinition: Sendable {
     package let resource: TypeDefinition
     /// The locations of the paths of `repeat` that can select nothing. The specification's tests allow these.
     package let idlePaths: [String]
+    /// It calls `getCurrentNhsNumber()` or `getPseudonym()`.
+    package let looksUpPatients: Bool
+    package let hasPseudonyms: Bool
     let conditions: [Path]
     let root: Selection
 
@@ -46,6 +51,8 @@ package struct ViewDefinition: Sendable {
         conditions = try reader.conditions()
         root = try reader.root()
         idlePaths = reader.idlePaths
+        hasPseudonyms = reader.functions.contains(.getPseudonym)
+        looksUpPatients = hasPseudonyms || reader.functions.contains(.getCurrentNhsNumber)
     }
 
     /// Whether it is usable as the name of a table or column.
@@ -56,6 +63,28 @@ package struct ViewDefinition: Sendable {
     }
 }
 
+/// The inputs of a view other than its resources.
+package struct ViewEnvironment {
+    /// Returns the current NHS number or the pseudonym of the patient whom a Reference names; nil if there is none.
+    package typealias PatientLookup = (_ reference: JSONValue, _ isPseudonym: Bool) -> String?
+
+    let base: String
+    let now: Temporal?
+    let isValid: (String, PrimitiveType) -> Bool
+    let patient: PatientLookup
+
+    /// - Parameters:
+    ///   - base: the server's URL. `getReferenceKey()` takes absolute references below it for local.
+    ///   - now: for `now()` and `today()`.
+    ///   - isValid: whether a text is a value of a type.
+    package init(
+        base: String, now: Temporal?, isValid: @escaping (String, PrimitiveType) -> Bool,
+        patient: @escaping PatientLookup
+    ) {
+        (self.base, self.now, self.isValid, self.patient) = (base, now, isValid, patient)
+    }
+}
+
 /// A definition that is invalid, or a resource that does not fit it. Messages never quote a resource's contents.
 package struct ViewError: Error, Sendable, CustomStringConvertible {
     /// The place in the definition; empty for all of it.
@@ -63,6 +92,7 @@ package struct ViewError: Error, Sendable, CustomStringConvertible {
     package var message: String
     /// One of `ViewLimits` or `FHIRPathLimits` was exceeded.
     package var isLimit = false
+    var isUndecided = false
 
     package var description: String { location.isEmpty ? message : "\(location): \(message)" }
 
@@ -72,6 +102,7 @@ package struct ViewError: Error, Sendable, CustomStringConvertible {
 
     init(at location: String, _ error: FHIRPathError) {
         self.init(at: location, error.description, isLimit: error.kind == .limit)
+        isUndecided = error.kind == .undecided
     }
 }
 

@@ -20,6 +20,8 @@ struct ViewReader {
     let name: String?
     let resource: TypeDefinition
     private(set) var idlePaths: [String] = []
+    /// The functions of views that its expressions call.
+    private(set) var functions: Set<Function> = []
     private let view: ViewElement
     private var constants: [String: FHIRPathValue] = [:]
     private var regexSize = 0
@@ -157,10 +159,16 @@ struct ViewReader {
         selection.selections = try selections("select", of: element, on: types, depth: depth + 1)
         selection.union = try selections("unionAll", of: element, on: types, depth: depth + 1)
         let shared = selection.union.first?.output ?? []
+        func agree(_ a: ViewDefinition.Column, _ b: ViewDefinition.Column) -> Bool {
+            a.name == b.name && a.type === b.type && a.isLong == b.isLong
+                && a.isCollection == b.isCollection
+        }
         for (number, branch) in selection.union.enumerated()
-        where !branch.output.elementsEqual(shared, by: { $0.name == $1.name }) {
+        where !branch.output.elementsEqual(shared, by: agree) {
             throw element.error(
-                "unionAll[\(number)]", "must have the columns of unionAll[0], in the same order")
+                "unionAll[\(number)]",
+                "must have the columns of unionAll[0], in the same order, and with the same type and collection"
+            )
         }
         selection.output = selection.columns + selection.selections.flatMap(\.output) + shared
         return selection
@@ -211,7 +219,8 @@ struct ViewReader {
         if let text = try element.string("type") {
             let prefix = "http://hl7.org/fhir/StructureDefinition/"
             let code = text.hasPrefix(prefix) ? String(text.dropFirst(prefix.count)) : text
-            column.type = Schema.r4.type(named: code == "integer64" ? "integer" : code)
+            column.isLong = code == "integer64"
+            column.type = Schema.r4.type(named: column.isLong ? "integer" : code)
             guard column.type != nil else {
                 throw element.error("type", "is not a type of FHIR R4")
             }
@@ -229,7 +238,8 @@ struct ViewReader {
         -> ViewDefinition.Path
     {
         do {
-            let steps = try Parser.parse(text, constants: constants, regexSize: &regexSize)
+            let steps = try Parser.parse(
+                text, constants: constants, regexSize: &regexSize, used: &functions)
             return ViewDefinition.Path(steps: steps, location: location)
         } catch {
             throw ViewError(at: location, error)

@@ -46,16 +46,12 @@ package struct ViewRows: Sendable {
 
 extension ViewDefinition {
     /// A resource of another type has no rows.
-    ///
-    /// - Parameters:
-    ///   - base: the server's URL. `getReferenceKey()` takes absolute references below it for local.
-    ///   - now: for `now()` and `today()`.
-    package func rows(of json: JSONValue, base: String, now: Temporal?) throws(ViewError)
+    package func rows(of json: JSONValue, in environment: ViewEnvironment) throws(ViewError)
         -> ViewRows
     {
         guard json.has("resourceType", equalTo: resource.name) else { return ViewRows() }
         let node = FHIRNode(json, type: resource)
-        var builder = RowBuilder(node, base: base, now: now)
+        var builder = RowBuilder(node, environment)
         var rows = ViewRows()
         if try builder.passes(conditions, .node(node)) {
             rows = try builder.rows(root, on: .node(node), index: 0)
@@ -73,17 +69,18 @@ private struct RowBuilder {
 
     var evaluator: Evaluator
     private let outside: Outside
+    private let view: ViewEnvironment
 
-    init(_ resource: FHIRNode, base: String, now: Temporal?) {
+    init(_ resource: FHIRNode, _ view: ViewEnvironment) {
         let outside = Outside()
-        var environment = FHIRPathEnvironment(resource: resource, now: now)
+        var environment = FHIRPathEnvironment(resource: resource, now: view.now)
         environment.resolve = { _ in
             outside.isReached = true
             return nil
         }
-        self.outside = outside
+        (self.outside, self.view) = (outside, view)
         evaluator = Evaluator(context: resource, environment: environment)
-        evaluator.row = RowContext(base: base + "/")
+        evaluator.row = RowContext(base: view.base + "/", patient: view.patient)
     }
 
     private mutating func run(_ path: ViewDefinition.Path, on item: FHIRPathValue, index: Int)
@@ -105,8 +102,15 @@ private struct RowBuilder {
     mutating func passes(_ conditions: [ViewDefinition.Path], _ resource: FHIRPathValue)
         throws(ViewError) -> Bool
     {
+        var undecided: ViewError?
         for path in conditions {
-            let items = try run(path, on: resource, index: 0)
+            let items: FHIRPathCollection
+            do { items = try run(path, on: resource, index: 0) } catch {
+                // A later condition may leave the resource out in any case.
+                guard error.isUndecided else { throw error }
+                undecided = undecided ?? error
+                continue
+            }
             switch items.first?.operand {
             case .boolean(true)? where items.count == 1: continue
             case .boolean(false)? where items.count == 1, nil where items.count <= 1: return false
@@ -115,6 +119,7 @@ private struct RowBuilder {
                 throw ViewError(at: path.location, "must give one Boolean, but gives \(found)")
             }
         }
+        if let undecided { throw undecided }
         return true
     }
 
@@ -164,7 +169,8 @@ private struct RowBuilder {
         var result = ViewRows(count: 1)
         result.cells.reserveCapacity(selection.output.count)
         for column in selection.columns {
-            result.cells.append(try column.value(try run(column.path, on: item, index: index)))
+            result.cells.append(
+                try column.value(try run(column.path, on: item, index: index), view))
         }
         for inner in selection.selections {
             try result.multiply(by: try rows(inner, on: item, index: index))
@@ -194,7 +200,9 @@ extension ViewDefinition.Column {
         if path.steps.count == 1, case .variable(.rowIndex) = path.steps[0] { 0 } else { .null }
     }
 
-    fileprivate func value(_ items: FHIRPathCollection) throws(ViewError) -> JSONValue {
+    fileprivate func value(_ items: FHIRPathCollection, _ view: ViewEnvironment) throws(ViewError)
+        -> JSONValue
+    {
         guard isCollection else {
             guard items.count <= 1 else {
                 throw ViewError(
@@ -203,14 +211,16 @@ extension ViewDefinition.Column {
                 )
             }
             guard let item = items.first else { return .null }
-            return try checked(item)
+            return try checked(item, view)
         }
         var values: [JSONValue] = []
-        for item in items { values.append(try checked(item)) }
+        for item in items { values.append(try checked(item, view)) }
         return .array(values)
     }
 
-    private func checked(_ item: FHIRPathValue) throws(ViewError) -> JSONValue {
+    private func checked(_ item: FHIRPathValue, _ view: ViewEnvironment) throws(ViewError)
+        -> JSONValue
+    {
         let json = item.json
         // A primitive that has only extensions.
         if case .null = json { return json }
@@ -221,13 +231,22 @@ extension ViewDefinition.Column {
                 "the column \(name) has a \(item.typeName); select a primitive, or state the column's type"
             )
         }
+        func isValue(of primitive: PrimitiveType) -> Bool {
+            guard primitive.jsonKind == json.kind else { return false }
+            switch json {
+            case .string(let text), .number(let text):
+                return isLong ? Int64(text) != nil : view.isValid(text, primitive)
+            default: return true
+            }
+        }
         let fits: Bool =
-            type.primitive.map { $0.jsonKind == json.kind }
+            type.primitive.map(isValue)
             ?? item.node?.type.isSubtype(of: type) ?? (item.systemType?.name == type.name)
         guard fits else {
             throw ViewError(
                 at: path.location,
-                "the column \(name) has the type \(type.name), but its value is a \(item.typeName)")
+                "the column \(name) has the type \(type.name)\(isLong ? "64" : ""), but its value, a \(item.typeName), is not valid for that type"
+            )
         }
         return json
     }

@@ -105,13 +105,17 @@ extension FHIRService {
     }
 
     func nextChunk(of file: inout ExportFile) async throws -> Bytes {
+        try await retryingForDownload { try await file.read(db) }
+    }
+
+    func retryingForDownload<Value>(_ read: () async throws -> Value) async throws -> Value {
         for _ in 0..<Self.exportRetriesMax {
-            do { return try await file.read(db) } catch {
-                guard error.status == 503 else { throw error }
+            do { return try await read() } catch let error as FHIRFailure where error.status == 503
+            {
+                try await Task.sleep(for: Self.exportRetryInterval)
             }
-            try await Task.sleep(for: Self.exportRetryInterval)
         }
-        return try await file.read(db)
+        return try await read()
     }
 
     /// The job that `_jobId` names, and when it expires. Another caller's job is unknown.

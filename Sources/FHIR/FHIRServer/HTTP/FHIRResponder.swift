@@ -255,7 +255,12 @@ struct FHIRResponder: Sendable {
         // RFC 9110 §13.1.3 has a value that is not a date ignored.
         request.ifModifiedSince = head.fields[.ifModifiedSince].flatMap(HTTPDate.parse)
         request.prefer = Preferences(header: head.fields[.prefer] ?? "")
-        if route.givesTable { request.acceptedTable = TableAcceptance(head.fields[.accept]) }
+        if route.givesTable {
+            request.acceptedTable = TableAcceptance(head.fields[.accept])
+            if let text = head.fields[.pseudonymKey] {
+                request.pseudonymKey = try PseudonymKey(text)
+            }
+        }
         if method != .get { request.mergeOverride = head.fields[.mergeOverride] }
         if method != .get, let text = head.fields[.provenance] {
             let resource = Result { () throws(FHIRFailure) in try RequestHead.provenance(text) }

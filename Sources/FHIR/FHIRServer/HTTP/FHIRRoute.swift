@@ -134,6 +134,10 @@ enum FHIRRoute: Hashable, Sendable {
 
     /// The failure that names what is allowed instead.
     func methodFailure(_ method: String) -> FHIRFailure {
+        // SQL on FHIR asks for this status.
+        if method == "GET", operation?.name == "sql-export" {
+            return FHIRFailure(400, .required, "$sql-export needs POST")
+        }
         var allow = allowedMethods.map(\.rawValue)
         if allow.contains("GET") { allow.append("HEAD") }
         return FHIRFailure(

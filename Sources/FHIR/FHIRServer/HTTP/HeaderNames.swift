@@ -50,6 +50,7 @@ extension MessageHeaders.Name {
     static let confirmPatient: Self = Self("X-Confirm-Patient")!
     static let mergeOverride: Self = Self("X-Merge-Override")!
     static let provenance: Self = Self("X-Provenance")!
+    static let pseudonymKey: Self = Self(PseudonymKey.header)!
     static let requestID: Self = Self("X-Request-Id")!
     static let correlationID: Self = Self("X-Correlation-Id")!
     /// `Binary.securityContext` of raw content.

@@ -6,7 +6,7 @@ import JSON
 
 extension FHIRService {
     /// When this statement's contents last changed.
-    private static let statementDate = "2026-12-26"
+    private static let statementDate = "2027-01-09"
 
     private func terminologyCapabilities(_ request: FHIRRequest) -> JSONValue {
         [
@@ -58,7 +58,8 @@ extension FHIRService {
             "compartment": .array(Schema.r4.compartments.map { .string($0.url) }),
         ]
         let statement: JSONValue = [
-            "resourceType": "CapabilityStatement", "status": "active",
+            "resourceType": "CapabilityStatement",
+            "contained": .array(ViewOperation.all.map(\.definition)), "status": "active",
             "date": .string(Self.statementDate), "kind": "instance",
             "instantiates": [
                 .string(ChangeTopic.guide + "CapabilityStatement/backport-subscription-server-r4")
@@ -88,8 +89,9 @@ extension FHIRService {
 
     private static func operations(where isListed: (FHIROperation) -> Bool) -> JSONValue {
         .array(
-            FHIROperation.all.filter(isListed).map {
-                ["name": .string($0.name), "definition": .string($0.definition)]
+            FHIROperation.all.filter(isListed).map { listed in
+                ViewOperation.all.first { $0.code == listed.name }?.entry
+                    ?? ["name": .string(listed.name), "definition": .string(listed.definition)]
             })
     }
 

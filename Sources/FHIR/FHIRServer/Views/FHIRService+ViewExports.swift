@@ -6,11 +6,11 @@ import RecordModel
 
 /// SQL on FHIR 3.0, `$sql-export`: an export whose job also keeps the views (docs/formats/fhir-records.md).
 extension FHIRService {
-    private static let exportedViewsMax = 32
+    static let exportedViewsMax = 32
     private static let exportedViewBytesMax = 512 << 10
 
     func startViewExport(_ sent: OperationCall) async throws -> FHIRAnswer {
-        let parameters = try ViewParameters(sent, allowing: ["subject", "clientTrackingId"])
+        let parameters = try ViewParameters(sent, of: .export)
         guard sent.request.prefer.isAsync else {
             throw FHIRFailure(400, .required, "$sql-export needs the header Prefer: respond-async")
         }
@@ -44,7 +44,8 @@ extension FHIRService {
         guard (1...Self.exportedViewsMax).contains(listed.count) else {
             throw FHIRFailure(
                 400, listed.isEmpty ? .required : .tooCostly,
-                "$sql-export takes 1 to \(Self.exportedViewsMax) parameters named subject")
+                "$sql-export takes 1 to \(Self.exportedViewsMax) parameters named subject",
+                expression: "subject")
         }
         var outputs: [(name: String, subject: ViewSubject)] = []
         for (number, parts) in listed.enumerated() {
@@ -53,16 +54,20 @@ extension FHIRService {
                 request.query = []
                 request.body = .json(["resourceType": "Parameters", "parameter": parts])
                 let own = ViewParameters.renaming(try OperationCall(request))
-                try own.allow(only: ViewSubject.parameterNames.union(["name"]))
+                try own.allow(only: ViewOperation.subjectParts)
                 let subject = try await subject(of: own)
                 let name: String = try own.text("name") ?? subject.view.name ?? "view_\(number + 1)"
                 guard !name.isEmpty, !outputs.contains(where: { $0.name == name }) else {
-                    throw FHIRFailure(400, .duplicate, "Each output needs a name of its own")
+                    throw FHIRFailure(400, .invalid, "Each output needs a name of its own")
                 }
                 outputs.append((name, subject))
             } catch {
                 var failure = error
                 failure.diagnostics = "subject[\(number)]: \(error.diagnostics)"
+                if failure.status != 400 || failure.expression == nil {
+                    failure.expression = "subject"
+                }
+                if failure.code == .required { failure.code = .invalid }
                 throw failure
             }
         }

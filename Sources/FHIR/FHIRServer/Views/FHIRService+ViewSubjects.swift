@@ -6,8 +6,6 @@ import Primitives
 
 /// The view that a request names.
 struct ViewSubject: Sendable {
-    static let parameterNames: Set = ["subjectResource", "subjectReference", "subjectCanonical"]
-
     let definition: JSONValue
     let view: ViewDefinition
 
@@ -29,11 +27,14 @@ struct ViewSubject: Sendable {
 extension FHIRService {
     /// R4 has no resource type for a view, so a stored view is the content of a Library. The caller reads it like any other.
     func subject(of call: OperationCall) async throws(FHIRFailure) -> ViewSubject {
-        let named = call.parameters.filter { ViewSubject.parameterNames.contains($0.name) }
+        let named = call.parameters.filter { sent in
+            ViewOperation.subject.contains { $0.name == sent.name }
+        }
         guard named.count == 1 else {
             throw FHIRFailure(
                 400, named.isEmpty ? .required : .invalid,
-                "Name each view by exactly one of subjectResource, subjectReference and subjectCanonical"
+                "Name each view by exactly one of subjectResource, subjectReference and subjectCanonical",
+                expression: "subject"
             )
         }
         var resource: JSONValue = named[0].value
@@ -60,7 +61,10 @@ extension FHIRService {
         switch route {
         case .instance("Library", _)?, .version("Library", _, _)?:
             let request = FHIRRequest(method: .get, route: route ?? .base, base: base)
-            return try await perform(request).body ?? .null
+            do { return try await perform(request).body ?? .null } catch {
+                guard error.status == 404 || error.code == .deleted else { throw error }
+                throw FHIRFailure(404, .notFound, error.diagnostics, expression: "subjectReference")
+            }
         default:
             throw FHIRFailure(
                 404, .notFound,

@@ -9,17 +9,16 @@ import Primitives
 import Threading
 
 extension FHIROperation {
-    private static let sqlOnFHIR = "http://hl7.org/fhir/uv/sql-on-fhir/OperationDefinition/"
-
+    /// `ViewOperation` has their definitions.
     static let views: [FHIROperation] = [
         .init(
-            name: "sql-run", levels: [.system], definition: sqlOnFHIR + "SQLRun", changesState: true
+            name: "sql-run", levels: [.system], definition: "", changesState: true
         ) {
             try await $0.runView($1)
         },
         .init(
             name: "sql-export", levels: [.system], methods: [.post],
-            definition: sqlOnFHIR + "SQLExport", changesState: true
+            definition: "", changesState: true
         ) {
             try await $0.startViewExport($1)
         },
@@ -47,10 +46,11 @@ extension FHIROperation {
 }
 
 extension FHIRService {
+    private static let patientFunctions: String = "getCurrentNhsNumber() and getPseudonym()"
+
     /// SQL on FHIR 3.0, `$sql-run`. Stored resources come from an export that lasts as long as the response.
     func runView(_ sent: OperationCall) async throws -> FHIRAnswer {
-        let parameters = try ViewParameters(
-            sent, allowing: ViewSubject.parameterNames.union(["resource", "_limit"]))
+        let parameters = try ViewParameters(sent, of: .run)
         let (call, request) = (parameters.call, sent.request)
         var format: TableFormat = parameters.format ?? .ndjson
         switch request.acceptedTable {
@@ -70,6 +70,13 @@ extension FHIRService {
             subject.view, format: format, hasHeader: parameters.hasHeader, base: request.base)
         table.limit = limit
         if !call.values("resource").isEmpty {
+            guard !subject.view.looksUpPatients else {
+                throw FHIRFailure(
+                    400, .notSupported,
+                    "\(Self.patientFunctions) apply to stored resources, and cannot be used with resource",
+                    expression: "resource")
+            }
+            table.patients.key = request.pseudonymKey
             table.lines = try Self.lines(of: parameters)
             table.setTime(wallClockMicroseconds(), zone: db.settings.zone)
             var answer = try await TableDownload(table, from: nil, request, self).answer()
@@ -126,6 +133,15 @@ extension FHIRService {
                 400, .notSupported,
                 "patient and group cannot be used: \(outside) is not part of a patient's record")
         }
+        if subjects.contains(where: \.view.looksUpPatients) {
+            try access.require(.all(.search, of: "Patient"))
+            guard !parameters.filters.contains(where: { $0.name == "_since" }) else {
+                throw FHIRFailure(
+                    400, .notSupported,
+                    "A merge changes the results of \(Self.patientFunctions) without changing the resources. Run this view without _since",
+                    expression: "_since")
+            }
+        }
         if parameters.group != nil { try access.require(.some(.search, of: "Group")) }
         let (call, base) = (parameters.call, parameters.call.request.base)
         do {
@@ -157,7 +173,15 @@ extension FHIRService {
     ) async throws -> FHIRAnswer {
         let type = table.view.resource.name
         try access.require(.some(.search, of: type))
+        // The holder of a key can find the number behind a pseudonym, so both need the same scope.
+        if table.view.looksUpPatients { try access.require(.all(.search, of: "Patient")) }
+        guard request.pseudonymKey != nil || !table.view.hasPseudonyms else {
+            throw FHIRFailure(
+                400, .required, "getPseudonym() needs your key in the header \(PseudonymKey.header)"
+            )
+        }
         var (table, file): (Table, ExportFile?) = (table, nil)
+        table.patients.key = request.pseudonymKey
         (table.base, table.namesResources) = (job.base, true)
         table.setTime(job.time, zone: db.settings.zone)
         if job.files.contains(type) { file = try Exports(db).open(type, of: job, after: nil) }

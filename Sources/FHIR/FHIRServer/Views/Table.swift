@@ -3,6 +3,7 @@ import FHIRDatabase
 import FHIRPath
 import FHIRSchema
 import FHIRSearch
+import FHIRValidation
 import Glibc
 import JSON
 import Primitives
@@ -18,7 +19,13 @@ struct Table: Sendable {
     var limit = Int.max
     /// False for resources that the request has sent, which need no id.
     var namesResources = false
-    var lines: Bytes = [] { didSet { offset = 0 } }
+    var lines: Bytes = [] {
+        didSet {
+            offset = 0
+            patients.trim()
+        }
+    }
+    var patients = TablePatients()
     private(set) var writer: TableWriter
     /// The bytes of all lines that have been evaluated.
     private(set) var bytesRead = 0
@@ -51,8 +58,17 @@ struct Table: Sendable {
         }
     }
 
+    /// If `patients` then lacks any, the text and this state are to be discarded.
     mutating func nextSlice() throws -> Bytes {
         var (text, steps): (Bytes, Int) = ([], 0)
+        var (patients, used): (TablePatients, [TablePatients.Names]) = (self.patients, [])
+        defer { self.patients = patients }
+        let environment = ViewEnvironment(base: base, now: now, isValid: PrimitiveFormat.accepts) {
+            reference, isPseudonym in
+            let names: TablePatients.Names = patients.names(for: reference)
+            used.append(names)
+            return isPseudonym ? names.pseudonym : names.number
+        }
         while !needsLines, !isFull, text.count < Self.sliceBytes, steps < Self.sliceSteps {
             let end: Int = lineEnd
             let resource: JSONValue = try JSONParser.parse(lines[offset..<end])
@@ -62,14 +78,26 @@ struct Table: Sendable {
                     : "resource[\(resourceCount)]"
             }
             do {
-                let rows = try view.rows(of: resource, base: base, now: now)
+                used = []
+                let rows = try view.rows(of: resource, in: environment)
                 if namesResources, rows.count > 0, let plain = Self.withoutMarks(resource) {
-                    let same = try view.rows(of: plain, base: base, now: now)
+                    let same = try view.rows(of: plain, in: environment)
                     guard same.cells != rows.cells else { throw Self.hiddenMark(on: name) }
                     steps += same.steps
                 }
+                if patients.key != nil, let tree = resource.object,
+                    TablePatients.revealNumber(rows.cells, of: tree, used: used)
+                {
+                    throw FHIRFailure(
+                        422, .businessRule,
+                        "The request has a key for pseudonyms, but a row of \(name) would show an NHS number. "
+                            + "Remove the column that has it, which may be an id or a reference")
+                }
                 try writer.write(rows, limit: limit, into: &text)
                 steps += rows.steps
+            } catch _ where !patients.missing.isEmpty {
+                // The lack may be the cause. The failure may also have used up a resource's budget.
+                steps += Self.sliceSteps / 100
             } catch let error as ViewError {
                 throw FHIRFailure(
                     422, error.isLimit ? .tooCostly : .processing,

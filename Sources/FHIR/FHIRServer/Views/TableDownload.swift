@@ -89,7 +89,14 @@ actor TableDownload {
         }
         var rest: UInt64 = 0
         if !table.needsLines, !table.isFull {
-            let slice = try await Self.evaluate(table)
+            var slice = try await Self.evaluate(table)
+            while case let missing = slice.table.patients.missing, !missing.isEmpty {
+                try Task.checkCancellation()
+                var patients: TablePatients = table.patients
+                try await patients.lookUp(missing, base: table.base, in: service)
+                table.patients = patients
+                slice = try await Self.evaluate(table)
+            }
             (table, rest) = (slice.table, slice.rest)
             unsent += slice.text
         }

@@ -10,7 +10,6 @@ struct ViewParameters: Sendable {
     private static let earlierNames = [
         "view": "subject", "viewResource": "subjectResource", "viewReference": "subjectReference",
     ]
-    private static let sharedNames: Set = ["_format", "header", "patient", "group", "_since"]
 
     /// With today's names, and with `_format` from the URL.
     private(set) var call: OperationCall
@@ -20,18 +19,20 @@ struct ViewParameters: Sendable {
     /// `patient` and `_since`, as `$export` takes them.
     private(set) var filters: [QueryItem] = []
 
-    /// - Parameter names: of the operation's own parameters.
-    init(_ sent: OperationCall, allowing names: Set<String>) throws(FHIRFailure) {
+    init(_ sent: OperationCall, of operation: ViewOperation) throws(FHIRFailure) {
         call = Self.renaming(sent)
         call.parameters += sent.request.query.filter { $0.name == "_format" }.map {
             ($0.name, .string($0.value))
         }
-        try call.allow(only: names.union(Self.sharedNames))
+        try call.allow(only: operation.inputs)
         if let text = try call.text("_format") {
             format = TableFormat(parameter: text)
             guard format != nil else {
+                let isNeverOffered: Bool =
+                    text == "fhir" && operation.code == ViewOperation.export.code
                 throw FHIRFailure(
-                    400, .notSupported, "_format: only csv, ndjson and json are supported",
+                    400, isNeverOffered ? .invalid : .notSupported,
+                    "_format: only csv, ndjson and json are supported",
                     expression: "_format")
             }
         }

@@ -1,8 +1,13 @@
 /// ViewDefinitions over the Tasks of `Prescription.task`. They have no patient's identifier.
 package enum PrescriptionViews {
-    package static let all: [String: String] = [
-        "prescriptions": prescriptions, "prescription_steps": steps,
-    ]
+    /// - Parameter withPseudonyms: adds the column `patient`.
+    package static func all(withPseudonyms: Bool) -> [String: String] {
+        let patient: String =
+            #"{"name": "patient", "type": "string", "path": "for.getPseudonym()"}"#
+        return ["prescriptions": prescriptions, "prescription_steps": steps].mapValues {
+            withPseudonyms ? $0.replacing(marksColumn, with: "\(marksColumn), \(patient)") : $0
+        }
+    }
 
     /// The stored status is that of the last step. As in `Prescription.issue(_:at:)`, a waiting issue follows the clock.
     private static let prescriptions: String = """

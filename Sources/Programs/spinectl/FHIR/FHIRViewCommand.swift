@@ -29,6 +29,11 @@ struct FHIRViewCommand: AsyncParsableCommand {
     var group: String?
     @Option(help: "At most this many rows.")
     var limit: Int?
+    @Option(
+        help:
+            "The key of getPseudonym(), as 64 hexadecimal digits. A built-in view then has the column patient."
+    )
+    var pseudonymKeyFile: String?
     @Flag(help: "Print the view's ViewDefinition instead of running it.")
     var definition = false
     @Argument(
@@ -53,13 +58,16 @@ struct FHIRViewCommand: AsyncParsableCommand {
     func run() async throws {
         try await FHIRCommand.run {
             if definition {
-                let text = try ViewClient.definition(of: view).serialized(.pretty)
+                let text = try ViewClient.definition(
+                    of: view, withPseudonyms: pseudonymKeyFile != nil
+                ).serialized(.pretty)
                 return print(String(decoding: text, as: UTF8.self))
             }
             var options = ViewClient.Options()
             (options.format, options.hasHeader) = (format.rawValue, !noHeader)
             (options.since, options.limit) = (since, limit)
             (options.patients, options.group) = (patient, group)
+            options.keyFile = pseudonymKeyFile
             let client = ViewClient(servers: try base.servers(connection)) {
                 complain(printable($0))
             }

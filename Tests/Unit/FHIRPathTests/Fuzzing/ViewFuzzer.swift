@@ -10,9 +10,11 @@ enum ViewFuzzer {
     /// - Parameter bytes: `[view, resource]`.
     /// - Returns: the number of rows.
     static func run(_ bytes: [UInt8]) throws -> Int {
+        let environment = ViewEnvironment(
+            base: "http://h/fhir", now: nil, isValid: { _, _ in true }, patient: { _, _ in "p" })
         guard let pair = (try? JSONParser.parse(bytes))?.array, pair.count == 2,
             let view = try? ViewDefinition(pair[0]),
-            let rows = try? view.rows(of: pair[1], base: "http://h/fhir", now: nil),
+            let rows = try? view.rows(of: pair[1], in: environment),
             rows.cells.count <= 10_000
         else { return 0 }
         func text(_ format: TableFormat) -> [UInt8]? {
