@@ -373,6 +373,20 @@ def test_cancelled_calls_leave_the_connection_usable(cluster):
     client.close()
 
 
+def test_a_call_that_is_cancelled_before_its_headers_leaves_the_connection_usable(cluster):
+    """grpcio then resets a stream that it has not opened. The test above meets that only on a busy machine."""
+    def frame(kind, flags, stream, payload):
+        return len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + payload
+
+    settings, reset, ping = frame(4, 0, 0, b""), frame(3, 0, 1, b"\0\0\0\x08"), frame(6, 0, 0, b"pingpong")
+    with socket.create_connection(("127.0.0.1", cluster.nodes[0].client_port), 60) as connection:
+        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + settings + reset + ping)
+        received = b""
+        while frame(6, 1, 0, b"pingpong") not in received:
+            assert (more := connection.recv(4096)), received
+            received += more
+
+
 def test_garbage_ends_only_its_connection(cluster):
     """Bytes that are neither HTTP/1.1 nor HTTP/2 end only their connection."""
     for data in (b"\0" * 100, secrets.token_bytes(4000), b"GET\r\n\r\n", b"PRI * HTTP/2.0\r\n",

@@ -179,8 +179,10 @@ extension ServerConnection {
         guard frame.length == 4 else {
             throw ConnectionFault(.frameSizeError, "RST_STREAM has an invalid length")
         }
-        guard frame.streamID != 0, frame.streamID <= highestStream else {
-            throw ConnectionFault(.protocolError, "RST_STREAM on a stream that is not open")
+        // RFC 9113 §6.4 also makes a reset of an idle stream a connection error. But gRPC's C core, which Python uses,
+        // sends one for a call that is cancelled before its HEADERS leave (grpc/grpc#19655).
+        guard frame.streamID % 2 == 1 else {
+            throw ConnectionFault(.protocolError, "RST_STREAM on a stream that no client can open")
         }
         try budgets.reset()
         if let call = calls[frame.streamID] { remove(call) }
