@@ -125,6 +125,11 @@ add_service() {
     echo /etc/spine/spined.yaml >"$tree/DEBIAN/conffiles"
 }
 
+add_protos() {
+    (cd "$ROOT/Sources/Platform/WireProtocol/Protos" &&
+        find . -name '*.proto' -print0 | xargs -0 -I{} install -D -m 644 {} "$tree/usr/share/$NAME/proto/{}")
+}
+
 add_control() {
     local depends
     printf 'Source: %s\n\nPackage: %s\nArchitecture: any\n' "$NAME" "$NAME" >"$work/debian/control"
@@ -145,6 +150,7 @@ CONTROL
 add_programs
 add_documentation
 add_service
+add_protos
 add_control
 dpkg-deb --root-owner-group -Zgzip -z6 --build "$tree" "$target.partial" >/dev/null
 mv "$target.partial" "$target"

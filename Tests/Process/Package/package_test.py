@@ -83,6 +83,14 @@ def test_programs_have_their_own_runtime(tree):
         assert "/swift/" not in libraries and "not found" not in libraries, libraries
 
 
+def test_the_protos_are_those_of_the_source(tree):
+    """the package has every proto file, where the manual says"""
+    source, shipped = ({str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob(pattern) if path.is_file()}
+                       for folder, pattern in ((ROOT / "Sources/Platform/WireProtocol/Protos", "*.proto"),
+                                               (tree / "usr/share/spine-record-store/proto", "*")))
+    assert shipped == source and "spine/v1/records.proto" in shipped
+
+
 def test_manual_pages_are_complete(tree):
     """the manual pages render without warnings, and have every flag of spined and nested commands"""
     pages = {page.name: run("man", "--warnings", "--local-file", page, env={**os.environ, "MANWIDTH": "200"})
