@@ -2,7 +2,7 @@ import NIOCore
 import SwiftProtobuf
 import WireProtocol
 
-// The paths of etcd's `rpc.proto` annotations, behind `/v3`.
+// The paths of etcd's `rpc.proto` annotations, and those of `spine.v1.Records`, behind `/v3`.
 extension JSONGateway {
     /// How a path becomes a gRPC call, and its messages JSON.
     struct Route: Sendable {
@@ -12,6 +12,8 @@ extension JSONGateway {
         var streams = false
         /// The connection that carries it.
         var lane = LocalClient.Lane.json
+        /// It is a method of `spine.v1.Records`, and need not behave as etcd's gateway does.
+        let isRecords: Bool
         var request: @Sendable (ByteBuffer) throws -> ByteBuffer
         var response: @Sendable (ByteBuffer) throws -> ByteBuffer
 
@@ -22,10 +24,13 @@ extension JSONGateway {
             self.call = call
             self.streams = streams
             self.lane = lane
-            self.request = { json in
+            isRecords = call.hasPrefix("/spine.v1.Records/")
+            self.request = { [isRecords] json in
                 let text =
                     json.readableBytes == 0 ? Array("{}".utf8) : Array(json.readableBytesView)
-                let request: Request = try Self.decoded(text)
+                // A misspelt `conditions` must not make a write unconditional.
+                let request: Request =
+                    try isRecords ? Request(jsonUTF8Bytes: text) : Self.decoded(text)
                 let bytes: [UInt8] = try request.serializedBytes()
                 return ByteBuffer(bytes: bytes)
             }
@@ -63,6 +68,50 @@ extension JSONGateway {
             MethodPath.Lease.leases, Etcdserverpb_LeaseLeasesRequest.self,
             Etcdserverpb_LeaseLeasesResponse.self)
         return [
+            "/records/get": Route(
+                MethodPath.Records.get, Spine_V1_GetRequest.self, Spine_V1_GetResponse.self),
+            "/records/query": Route(
+                MethodPath.Records.query, Spine_V1_QueryRequest.self, Spine_V1_QueryResponse.self),
+            "/records/history": Route(
+                MethodPath.Records.history, Spine_V1_HistoryRequest.self,
+                Spine_V1_HistoryResponse.self),
+            "/records/feed": Route(
+                MethodPath.Records.feed, Spine_V1_FeedRequest.self, Spine_V1_FeedResponse.self,
+                streams: true, on: .jsonStreams),
+            "/records/write": Route(
+                MethodPath.Records.write, Spine_V1_WriteRequest.self, Spine_V1_WriteResponse.self),
+            "/records/pipeline": Route(
+                MethodPath.Records.pipeline, Spine_V1_PipelineRequest.self,
+                Spine_V1_PipelineResponse.self, streams: true, on: .jsonStreams),
+            "/records/opensession": Route(
+                MethodPath.Records.openSession, Spine_V1_OpenSessionRequest.self,
+                Spine_V1_OpenSessionResponse.self),
+            "/records/keepsession": Route(
+                MethodPath.Records.keepSession, Spine_V1_KeepSessionRequest.self,
+                Spine_V1_KeepSessionResponse.self),
+            "/records/closesession": Route(
+                MethodPath.Records.closeSession, Spine_V1_CloseSessionRequest.self,
+                Spine_V1_CloseSessionResponse.self),
+            "/records/retention": Route(
+                MethodPath.Records.retention, Spine_V1_RetentionRequest.self,
+                Spine_V1_RetentionResponse.self),
+            "/records/setretention": Route(
+                MethodPath.Records.setRetention, Spine_V1_SetRetentionRequest.self,
+                Spine_V1_SetRetentionResponse.self),
+            "/records/hold": Route(
+                MethodPath.Records.hold, Spine_V1_HoldRequest.self, Spine_V1_HoldResponse.self),
+            "/records/releasehold": Route(
+                MethodPath.Records.releaseHold, Spine_V1_ReleaseHoldRequest.self,
+                Spine_V1_ReleaseHoldResponse.self),
+            "/records/opensnapshot": Route(
+                MethodPath.Records.openSnapshot, Spine_V1_OpenSnapshotRequest.self,
+                Spine_V1_OpenSnapshotResponse.self),
+            "/records/readsnapshot": Route(
+                MethodPath.Records.readSnapshot, Spine_V1_ReadSnapshotRequest.self,
+                Spine_V1_ReadSnapshotResponse.self),
+            "/records/closesnapshot": Route(
+                MethodPath.Records.closeSnapshot, Spine_V1_CloseSnapshotRequest.self,
+                Spine_V1_CloseSnapshotResponse.self),
             "/kv/range": Route(
                 MethodPath.KV.range, Etcdserverpb_RangeRequest.self,
                 Etcdserverpb_RangeResponse.self),

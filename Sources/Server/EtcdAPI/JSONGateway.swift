@@ -2,6 +2,7 @@ import JSON
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import Primitives
 import RPC
 import Routing
 import StoreAPI
@@ -79,12 +80,13 @@ package struct JSONGateway: Sendable {
         _ route: Route, _ request: HTTP1Request, _ metadata: RPCMetadata,
         _ respond: @escaping @Sendable (HTTP1Response) -> Void
     ) {
-        // Each becomes a message, which takes many times its two characters. Transactions alone have many.
+        // Each becomes a message, which takes many times its two characters.
         let objects = request.body.withUnsafeReadableBytes { bytes in
             bytes.count(where: { $0 == UInt8(ascii: "{") })
         }
-        guard objects <= 1 + MessageLimits.txn(client.limits).nestedMax else {
-            return respond(Self.refusal(RPCStatus(EtcdError.tooManyOperations)))
+        let limits: MessageLimits = route.isRecords ? .command() : .txn(client.limits)
+        guard objects <= 1 + limits.nestedMax else {
+            return respond(Self.refusal(RPCStatus(limits.refusal), route))
         }
         let message: ByteBuffer
         do {
@@ -101,7 +103,8 @@ package struct JSONGateway: Sendable {
                     RPCStatus(
                         .resourceExhausted,
                         "spine: this member is at its limit of \(RequestLimits.gatewayStreams) "
-                            + "open gateway streams; use another member, or gRPC")))
+                            + "open gateway streams; use another member, or gRPC",
+                        cause: .notApplied), route))
         }
         do throws(RPCClientError) {
             let rpc = try client.open(route.lane)
@@ -121,7 +124,7 @@ package struct JSONGateway: Sendable {
                 request.disconnection.onDisconnect(cancel)
             }
         } catch {
-            respond(Self.refusal(error.status))
+            respond(Self.refusal(error.status, route))
         }
     }
 
@@ -140,11 +143,12 @@ package struct JSONGateway: Sendable {
     }
 
     /// `Grpc-Metadata-Spine-Keyspace: fhir` is the metadata `spine-keyspace: fhir`, as grpc-gateway
-    /// passes on what begins so.
+    /// passes on what begins so. The metadata's own name counts too, or its request would go to `default` unnoticed.
     ///
     /// - Returns: nil: no keyspace can have that name.
     private static func metadata(_ request: HTTP1Request) -> RPCMetadata? {
-        let name = request.header("grpc-metadata-spine-keyspace")
+        let name =
+            request.header("grpc-metadata-spine-keyspace") ?? request.header("spine-keyspace")
         let bytes = (name ?? "").utf8
         guard bytes.count <= RPCMetadata.forwardedBytesMax,
             bytes.allSatisfy({ $0 > 0x20 && $0 < 0x7F })
@@ -158,7 +162,7 @@ package struct JSONGateway: Sendable {
         _ result: Result<ByteBuffer, RPCClientError>, _ route: Route
     ) -> HTTP1Response {
         switch result {
-        case .failure(let error): return refusal(error.status)
+        case .failure(let error): return refusal(error.status, route)
         case .success(let message):
             do {
                 return json(.ok, try route.response(message))
@@ -191,12 +195,12 @@ package struct JSONGateway: Sendable {
                     return try await line(messages, route)
                 } catch {
                     rest.withLock { $0 = nil }
-                    return lastLine(error)
+                    return lastLine(error, route)
                 }
             }
             return response
         } catch {
-            return json(httpStatus(error.code), lastLine(error))
+            return json(httpStatus(error.code), lastLine(error, route))
         }
     }
 
@@ -220,12 +224,12 @@ package struct JSONGateway: Sendable {
     }
 
     /// Of a stream that fails: grpc-gateway's `StreamError`.
-    private static func lastLine(_ status: RPCStatus) -> ByteBuffer {
+    private static func lastLine(_ status: RPCStatus, _ route: Route) -> ByteBuffer {
         let http = httpStatus(status.code)
         return ByteBuffer(
             string: "{\"error\":{\"grpc_code\":\(status.code.rawValue),\"http_code\":\(http.code),"
                 + "\"message\":\(quoted(status.message)),"
-                + "\"http_status\":\(quoted(http.reasonPhrase))\(detailMember(status))}}\n")
+                + "\"http_status\":\(quoted(http.reasonPhrase))\(extraMembers(status, route))}}\n")
     }
 
     private static func json(_ status: HTTPResponseStatus, _ body: ByteBuffer) -> HTTP1Response {
@@ -233,18 +237,21 @@ package struct JSONGateway: Sendable {
             status: Int(status.code), headers: [("content-type", "application/json")], body: body)
     }
 
-    private static func refusal(_ status: RPCStatus) -> HTTP1Response {
+    private static func refusal(_ status: RPCStatus, _ route: Route? = nil) -> HTTP1Response {
         let text = quoted(status.message)
         return json(
             httpStatus(status.code),
             ByteBuffer(
                 string:
-                    "{\"error\":\(text),\"message\":\(text),\"code\":\(status.code.rawValue)\(detailMember(status))}"
+                    "{\"error\":\(text),\"message\":\(text),\"code\":\(status.code.rawValue)\(extraMembers(status, route))}"
             ))
     }
 
-    private static func detailMember(_ status: RPCStatus) -> String {
-        status.detail.map { ",\"detail\":\(quoted($0))" } ?? ""
+    /// gRPC has these in trailers.
+    private static func extraMembers(_ status: RPCStatus, _ route: Route?) -> String {
+        let cause: String? = route?.isRecords == true ? status.cause?.rawValue : nil
+        return (status.detail.map { ",\"detail\":\(quoted($0))" } ?? "")
+            + (cause.map { ",\"cause\":\(quoted($0))" } ?? "")
     }
 
     /// A string of JSON (RFC 8259 §7).

@@ -12,7 +12,7 @@ package struct MessageLimits: Sendable {
     var nested: NestedMessages?
     package var nestedMax = RequestLimits.nestedMessages
     /// Of one that holds more of them.
-    var refusal = EtcdError.tooMuchNested
+    package var refusal = EtcdError.tooMuchNested
 
     /// - Parameter failure: of bytes that are not the message; it is given what they should have been.
     package func decode<Message: SwiftProtobuf.Message>(
@@ -46,6 +46,9 @@ extension MessageLimits {
         limits.refusal = .tooManyOperations
         return limits
     }
+
+    /// A request of reflection has only a host and a name.
+    package static let reflection = MessageLimits(bytesMax: 4 << 10)
 
     /// Of requests that may be as large as a command.
     package static func command(_ nested: NestedMessages? = nil) -> MessageLimits {
