@@ -1,5 +1,8 @@
 /// Binds a token to one FHIR base. SMART App Launch 2 has a token's `aud` name the base URL.
 package enum Audience {
+    /// Takes the place of a base's name for the tokens of `spine.v1.Records`.
+    package static let records = "records"
+
     /// The `aud` for a base: `configured` itself for `fhir`. For another, `configured` with `/BASE` in place of a final
     /// `/fhir`, or else after it.
     ///

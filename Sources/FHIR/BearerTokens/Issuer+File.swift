@@ -31,7 +31,7 @@ extension Issuer {
         let settings = try entry.settings([
             "issuer", "jwks", "trusted-ca-file", "audiences", "allow", "claims", "require",
             "forbid", "grant", "roles", "authorization-endpoint", "token-endpoint",
-            "smart-capabilities",
+            "smart-capabilities", "records-roles",
         ])
         func needed(_ key: String) throws(BearerError) -> YAMLValue.Entry {
             guard let found = settings[key] else {
@@ -44,8 +44,8 @@ extension Issuer {
             trustedCAFile: try settings["trusted-ca-file"]?.text())
         name = entry.key
         for base in try needed("audiences").entries() {
-            guard KeyspaceID(name: base.key)?.isFHIR == true else {
-                throw base.fault("expected a base, fhir or fhir-NAME")
+            guard KeyspaceID(name: base.key)?.isFHIR == true || base.key == Audience.records else {
+                throw base.fault("expected a base, fhir or fhir-NAME, or else records")
             }
             audiences[base.key] = try base.texts()
         }
@@ -54,7 +54,12 @@ extension Issuer {
             required.append((claim.key, try claim.texts()))
         }
         forbidden = try settings["forbid"]?.texts() ?? []
-        let limit = ScopeLimit(try needed("allow").scopes(within: nil))
+        if audiences[Audience.records] != nil || settings["records-roles"] != nil {
+            try readRecordsRoles(try needed("records-roles"))
+        }
+        let servesFHIR: Bool = audiences.keys.contains { $0 != Audience.records }
+        let allowed: YAMLValue.Entry? = servesFHIR ? try needed("allow") : settings["allow"]
+        let limit = ScopeLimit(try allowed?.scopes(within: nil) ?? [])
         granted = try settings["grant"]?.scopes(within: limit) ?? []
         for role in try settings["roles"]?.entries() ?? [] {
             roles[role.key] = try role.scopes(within: limit)
@@ -63,6 +68,22 @@ extension Issuer {
         authorizationEndpoint = try settings["authorization-endpoint"]?.endpoint()
         tokenEndpoint = try settings["token-endpoint"]?.endpoint()
         capabilities = try settings["smart-capabilities"]?.texts() ?? []
+    }
+
+    private mutating func readRecordsRoles(_ entry: YAMLValue.Entry) throws(BearerError) {
+        guard audiences[Audience.records] != nil else {
+            throw entry.fault("the setting audiences needs an entry for records")
+        }
+        for word in try entry.entries() {
+            guard SMARTScope(ScopeLimit.standardSpelling(of: word.key)) == nil else {
+                throw word.fault("a SMART scope cannot stand for a role on keys")
+            }
+            let names: [String] = try word.texts()
+            if let name = names.first(where: { BuiltInRole(rawValue: $0) != nil }) {
+                throw word.fault("the role \(name) is built in, and only a user can have it")
+            }
+            recordsRoles[word.key] = names
+        }
     }
 
     private mutating func readClaimNames(_ entry: YAMLValue.Entry) throws(BearerError) {

@@ -35,6 +35,8 @@ package struct Issuer: Sendable {
     var granted: [String] = []
     /// Scopes for a word of the scope claims.
     var roles: [String: [String]] = [:]
+    /// The cluster's roles for a word of the scope claims, on the records API.
+    var recordsRoles: [String: [String]] = [:]
     /// nil for the flags, whose tokens count as they are spelled.
     package internal(set) var limit: ScopeLimit?
     /// For SMART's discovery.
@@ -54,7 +56,8 @@ package struct Issuer: Sendable {
 
     /// Empty if the base takes no tokens of this issuer.
     func audiences(of base: String) -> [String] {
-        audience.map { [Audience.of(base: base, configured: $0)] } ?? audiences[base] ?? []
+        guard let audience, base != Audience.records else { return audiences[base] ?? [] }
+        return [Audience.of(base: base, configured: audience)]
     }
 
     /// SMART's discovery has one provider for a base: the first with endpoints, or else the first. One that names the
@@ -72,8 +75,10 @@ package struct Issuer: Sendable {
     func checkConditions(_ claims: JSONValue, base: String) throws(BearerError) {
         guard claims["iss"] == .string(identifier) else { throw .unknownIssuer }
         let expected = audiences(of: base)
+        let isBase: Bool = base != Audience.records
         guard !expected.isEmpty else {
-            throw BearerError("Issuer \(name) has no audience for the base \(base)")
+            throw BearerError(
+                "Issuer \(name) has no audience for the \(isBase ? "base \(base)" : "records API")")
         }
         guard
             (claims["aud"]?.array ?? [claims["aud"] ?? .null]).contains(where: {
@@ -83,7 +88,7 @@ package struct Issuer: Sendable {
             throw BearerError(
                 expected[0] == audience
                     ? "The token's audience (aud) is not this server's --fhir-audience"
-                    : "The token's audience (aud) is not this base's, \(expected.joined(separator: " or "))"
+                    : "The token's audience (aud) is not \(isBase ? "this base" : "the records API")'s, \(expected.joined(separator: " or "))"
             )
         }
         for (claim, patterns) in required {
@@ -105,17 +110,22 @@ package struct Issuer: Sendable {
         }
     }
 
-    /// Separated by spaces.
-    func scopes(in claims: JSONValue) -> String {
+    /// The words of the scope claims.
+    func words(in claims: JSONValue) -> [String] {
         let values: [JSONValue?] =
             scopeClaims?.map { Self.claim($0, in: claims) } ?? [
                 claims[present: "scope"] ?? claims["scp"]
             ]
         // An element of an array is one word, since the name of a role may have spaces.
-        let words: [String] = values.flatMap { value -> [String] in
+        return values.flatMap { value -> [String] in
             value?.string?.utf8.split(separator: 0x20).map { String(decoding: $0, as: UTF8.self) }
                 ?? Self.texts(value)
         }
+    }
+
+    /// Separated by spaces.
+    func scopes(in claims: JSONValue) -> String {
+        let words: [String] = words(in: claims)
         guard let limit else { return words.joined(separator: " ") }
         return limit.narrowing(
             granted + words.flatMap { roles[$0] ?? [ScopeLimit.standardSpelling(of: $0)] }

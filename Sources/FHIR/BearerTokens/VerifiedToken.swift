@@ -6,13 +6,15 @@ import JSON
 /// The claims of an access token (RFC 9068) whose signature, issuer and audience have been checked.
 package final class VerifiedToken: Equatable, Sendable {
     /// The difference that is allowed between this node's clock and the issuer's.
-    static let leewaySeconds = 30.0
+    package static let leewaySeconds = 30.0
     /// It must fit in a version's author.
     private static let actorBytesMax = 254
 
     /// The issuer's prefix and the subject.
     package let actor: String
     package let grant: SMARTGrant
+    /// The cluster's roles, on the records API. Empty for a FHIR base.
+    package let recordsRoles: Set<String>
     /// The client and the user, for the audit log, as far as the token names them.
     package let parties: AuditDetail
     /// `parties` with the roles and organisations of the scopes, for a request that states no organisation.
@@ -46,6 +48,8 @@ package final class VerifiedToken: Equatable, Sendable {
             )
         }
         actor = issuer.actorPrefix + subject
+        let words: [String] = base == Audience.records ? issuer.words(in: claims) : []
+        recordsRoles = Set(words.flatMap { issuer.recordsRoles[$0] ?? [] })
         let sources: [AuditDetail.Field: [String]] = [
             .client: issuer.clientClaims, .fhirUser: issuer.userClaims, .name: issuer.nameClaims,
             .role: issuer.roleClaims, .organisation: issuer.organisationClaims,
@@ -66,6 +70,7 @@ package final class VerifiedToken: Equatable, Sendable {
     package static func == (a: VerifiedToken, b: VerifiedToken) -> Bool {
         (a.actor, a.grant, a.parties, a.expiry, a.notBefore)
             == (b.actor, b.grant, b.parties, b.expiry, b.notBefore)
+            && a.recordsRoles == b.recordsRoles
     }
 
     /// - Parameter now: seconds since 1970.

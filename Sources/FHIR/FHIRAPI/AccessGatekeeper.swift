@@ -7,6 +7,7 @@ import NIOCore
 import Primitives
 import RPC
 import RecordModel
+import Routing
 import StoreAPI
 import Telemetry
 import WireProtocol
@@ -63,7 +64,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         guard access.identifiesFHIRCallers else { return admitWithoutToken(request) }
         guard let standing = access.leasedStanding else { return nil }
         let token: String? = request.bearerToken
-        guard let token, Self.isJWT(token) else {
+        guard let token, Credentials.isJWT(token) else {
             return admit(request, token: token, verified: nil, under: standing)
         }
         guard let claims = verifier?.known(token, base: keyspace.name) else { return nil }
@@ -75,7 +76,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         guard access.identifiesFHIRCallers else { return admitWithoutToken(request) }
         let token = request.bearerToken
         var verified: Result<VerifiedToken, BearerError>?
-        if let token, Self.isJWT(token) {
+        if let token, Credentials.isJWT(token) {
             guard let verifier else {
                 access.countDenial(AccessDenial.invalidToken.code)
                 return .failure(
@@ -154,15 +155,6 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         admission.isClusterUser = claims == nil
         admission.policy = standing.enforcesRecordPolicy ? .enforced : .counting
         return unlessAuditIsFull(admission, request)
-    }
-
-    /// A login token has one dot, and a JWT two.
-    private static func isJWT(_ token: String) -> Bool {
-        var token: String = token
-        return token.withUTF8 { text in
-            let dot = UInt8(ascii: ".")
-            return text.firstIndex(of: dot) != text.lastIndex(of: dot)
-        }
     }
 
     package func policyMode() async -> Result<RecordPolicy.Mode, FHIRDenial> {

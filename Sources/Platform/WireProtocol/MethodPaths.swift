@@ -1,5 +1,10 @@
 /// The `:path` of every method in the proto files: `/package.Service/Method`.
 package enum MethodPath {
+    /// Both versions of gRPC's reflection, whose messages are the same.
+    package static let reflection: [String] = ["v1", "v1alpha"].map {
+        "/grpc.reflection.\($0).ServerReflection/ServerReflectionInfo"
+    }
+
     package enum KV {
         package static let range = "/etcdserverpb.KV/Range"
         package static let put = "/etcdserverpb.KV/Put"

@@ -1,5 +1,6 @@
 import AccessControl
 import AdminAPI
+import BearerTokens
 import EtcdAPI
 import FHIRAPI
 import FHIRDatabase
@@ -33,7 +34,7 @@ struct ClientListeners {
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
         fhirURLs: [HostPort], security: ServerSecurity?, origins: OriginPolicy,
-        console: ConsoleSettings?,
+        console: ConsoleSettings?, verifier: BearerVerifier?,
         recorder: TrafficRecorder, readiness: Readiness, monitor: RequestMonitor?,
         fhir: FHIRServerSettings, follower: SettingsFollower,
         documents: DocumentKeeper.Schedule, eventLoops: MultiThreadedEventLoopGroup,
@@ -106,8 +107,12 @@ struct ClientListeners {
             keyspaces.methods, shards.methods,
             TransferService(store: store).methods,
         ]
+        let served: [String: RPCMethod] = services.reduce([:]) {
+            $0.merging($1) { first, _ in first }
+        }
         let own = try access.guarded(
-            services.reduce([:]) { $0.merging($1) { first, _ in first } })
+            served.merging(try ReflectionService(paths: served.keys).methods) { $1 },
+            verifier: verifier?.forRecords)
         let methods = KeyspaceRouter(store: direct, connections: node.forwarding.client)
             .routing(
                 own)

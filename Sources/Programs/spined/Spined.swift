@@ -367,7 +367,7 @@ struct Spined: AsyncParsableCommand {
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
             fhirURLs: fhirURLs, security: clientPort, origins: fhirSettings.origins,
-            console: console.settings(fhir: fhirSettings, verifier: verifier),
+            console: console.settings(fhir: fhirSettings, verifier: verifier), verifier: verifier,
             recorder: recorder, readiness: readiness, monitor: monitor,
             fhir: fhirSettings, follower: follower, documents: documents, eventLoops: eventLoops,
             logger: logger)

@@ -14,9 +14,12 @@ extension AccessController {
 
     /// Decides at once. Denials are audited.
     ///
-    /// - Parameter bytes: the size of the request.
+    /// - Parameters:
+    ///   - verdict: on an identity provider's token, which replaces `credentials`.
+    ///   - bytes: the size of the request.
     func admit(
-        _ credentials: Credentials, to entry: EntryPoint, under snapshot: PolicySnapshot,
+        _ credentials: Credentials, verdict: ProviderCaller.Verdict? = nil, to entry: EntryPoint,
+        under snapshot: PolicySnapshot,
         isStream: Bool, bytes: Int, patients: () -> [String] = { [] },
         _ context: RequestContext
     ) -> Result<Admission, AccessDenial> {
@@ -24,7 +27,7 @@ extension AccessController {
         do throws(AccessDenial) {
             var reservation: Tenants.Reservation?
             if snapshot.isEnabled {
-                let known = try identify(credentials, under: snapshot)
+                let known = try identify(credentials, verdict, under: snapshot)
                 principal = known
                 context.trace?.note { $0.caller = known.name }
                 if case .forwarded = credentials {
@@ -32,6 +35,7 @@ extension AccessController {
                 } else {
                     reservation = try tenants.request(by: known, bytes: bytes)
                 }
+                try known.token?.check(entry, in: context.keyspace)
                 if case .duty(let duty) = entry.requirement, !known.privileges.duties.contains(duty)
                 {
                     throw .permissionDenied(.duty(duty))
@@ -59,9 +63,15 @@ extension AccessController {
         }
     }
 
-    private func identify(_ credentials: Credentials, under snapshot: PolicySnapshot)
-        throws(AccessDenial) -> Principal
-    {
+    private func identify(
+        _ credentials: Credentials, _ verdict: ProviderCaller.Verdict?,
+        under snapshot: PolicySnapshot
+    ) throws(AccessDenial) -> Principal {
+        if let verdict {
+            guard case .success(let token) = verdict, let principal = snapshot.principal(of: token)
+            else { throw .invalidToken }
+            return principal
+        }
         switch credentials {
         case .missing: throw .noCredentials
         case .token(let token):

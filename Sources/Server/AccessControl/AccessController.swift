@@ -186,8 +186,7 @@ package final class AccessController: Sendable {
         guard snapshot.isEnabled || admission.needsAuthentication else { return }
         let stream = admission.stream.withLock(\.self)
         guard snapshot.isEnabled, let before = admission.principal,
-            let privileges = snapshot.principal(named: before.name, generation: before.generation)?
-                .privileges
+            let privileges = snapshot.renewed(before)?.privileges
         else {
             stream.end?(RPCStatus(EtcdError.credentialsChanged))
             return

@@ -1,4 +1,5 @@
 import AccessModel
+import NIOCore
 import RPC
 import RecordModel
 import StoreAPI
@@ -13,6 +14,8 @@ package final class Admission: RPCCallObserver, RevertAuthority {
         /// A feed's range, which counts as a watch.
         var followed: (keyspace: KeyspaceID, range: KeyRange, watch: Tenants.Reservation)?
         var watchers: SecuredWatch?
+        /// Ends the stream with its identity provider's token.
+        var expiry: Scheduled<Void>?
     }
 
     /// nil while authentication is off.
@@ -83,10 +86,11 @@ package final class Admission: RPCCallObserver, RevertAuthority {
         responded(.cancelled)
         controller.closed(self)
         // Released outside the lock.
-        _ = stream.withLock { stream in
+        let ended: Stream = stream.withLock { stream in
             defer { stream = Stream() }
             return stream
         }
+        ended.expiry?.cancel()
     }
 }
 

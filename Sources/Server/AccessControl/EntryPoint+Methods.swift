@@ -35,6 +35,7 @@ extension EntryPoint {
 
     private static let records: [(String, EntryPoint)] =
         keyMethods.map { ($0, EntryPoint(.keys)) } + history
+        + MethodPath.reflection.map { ($0, EntryPoint(.anyone)) }
 
     private static let history: [(String, EntryPoint)] = [
         (

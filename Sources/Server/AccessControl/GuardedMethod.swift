@@ -1,5 +1,6 @@
 import AccessModel
 import NIOCore
+import Primitives
 import RPC
 import RecordModel
 import Routing
@@ -18,13 +19,15 @@ package struct UndeclaredMethods: Error, CustomStringConvertible {
 
 extension AccessController {
     /// Puts each method behind the permission that `EntryPoint.methods` declares for it.
-    package func guarded(_ methods: [String: RPCMethod]) throws(UndeclaredMethods) -> [String:
-        RPCMethod]
+    ///
+    /// - Parameter verifier: nil if no identity provider is configured.
+    package func guarded(_ methods: [String: RPCMethod], verifier: ProviderCaller.Verifier?)
+        throws(UndeclaredMethods) -> [String: RPCMethod]
     {
         var guarded: [String: RPCMethod] = [:]
         for (path, method) in methods {
             guarded[path] = EntryPoint.methods[path].map {
-                GuardedMethod(controller: self, entry: $0).wrap(method)
+                GuardedMethod(controller: self, entry: $0, verifier: verifier).wrap(method)
             }
         }
         guard guarded.count == methods.count else {
@@ -36,10 +39,11 @@ extension AccessController {
 
 /// Runs a gRPC method only for calls that are admitted.
 private struct GuardedMethod: Sendable {
-    typealias Completion = @Sendable (Result<Admission, AccessDenial>) -> Void
+    typealias Completion = @Sendable (Result<Admission, EtcdError>) -> Void
 
     let controller: AccessController
     let entry: EntryPoint
+    let verifier: ProviderCaller.Verifier?
 
     func wrap(_ method: RPCMethod) -> RPCMethod {
         if entry.requirement == .anyone { return method }
@@ -56,14 +60,14 @@ private struct GuardedMethod: Sendable {
                 admit(message, call, isStream: false) { result in
                     switch result {
                     case .success: handle(message, call, reply)
-                    case .failure(let denial): reply.fail(RPCStatus(EtcdError(denial)))
+                    case .failure(let error): reply.fail(RPCStatus(error))
                     }
                 }
             }
         case .serverStreaming(let handle):
             return .serverStreaming { message, call, writer in
                 admit(message, call, isStream: true) { result in
-                    if open(result, writer, end: { writer.finish($0) }) {
+                    if open(result, call, writer, end: { writer.finish($0) }) {
                         handle(message, call, writer)
                     }
                 }
@@ -73,7 +77,10 @@ private struct GuardedMethod: Sendable {
                 let stream = GuardedStream(
                     controller: controller, writer: writer, eventLoop: call.eventLoop)
                 admit(ByteBuffer(), call, isStream: true) { result in
-                    let isOpen = open(result, writer) { status in
+                    let isOpen = open(result, call, writer) { status in
+                        guard status.cause != .noLeader else {
+                            return call.eventLoop.execute { stream.quorumLost() }
+                        }
                         writer.finish(status)
                         call.eventLoop.execute { stream.cancelled() }
                     }
@@ -87,42 +94,65 @@ private struct GuardedMethod: Sendable {
 
     /// - Returns: whether the stream's method may start.
     private func open(
-        _ result: Result<Admission, AccessDenial>, _ writer: RPCStreamWriter,
+        _ result: Result<Admission, EtcdError>, _ call: RPCCallContext, _ writer: RPCStreamWriter,
         end: @escaping @Sendable (RPCStatus) -> Void
     ) -> Bool {
         switch result {
-        case .failure(let denial): writer.finish(RPCStatus(EtcdError(denial)))
+        case .failure(let error): writer.finish(RPCStatus(error))
         case .success(let admission) where writer.isClosed: admission.callEnded()
         case .success(let admission):
-            admission.stream.withLock { $0.end = end }
+            let expiry: Scheduled<Void>? = admission.principal?.token.map { token in
+                call.eventLoop.scheduleTask(deadline: token.expiry) {
+                    end(RPCStatus(EtcdError.credentialsChanged))
+                }
+            }
+            admission.stream.withLock { ($0.end, $0.expiry) = (end, expiry) }
             controller.opened(admission)
         }
         return !writer.isClosed
     }
 
-    /// Completes on the call's event loop: at once, unless the policy must be confirmed or the call audited first.
+    /// Completes on the call's event loop: at once, unless a token must be verified, the policy confirmed or the call
+    /// audited first.
     private func admit(
         _ message: ByteBuffer, _ call: RPCCallContext, isStream: Bool,
         _ completion: @escaping Completion
     ) {
+        guard let verifier, case .token(let token) = call.credentials, Credentials.isJWT(token)
+        else { return admit(message, call, nil, isStream: isStream, completion) }
+        verifier(token, call.eventLoop) { verdict in
+            // The issuer's keys are out of reach, which is not the caller's fault.
+            if case .failure(let error) = verdict, error.cause == .notApplied, controller.isEnabled
+            {
+                controller.countDenial(AccessController.issuerUnavailable)
+                return completion(.failure(error))
+            }
+            admit(message, call, verdict, isStream: isStream, completion)
+        }
+    }
+
+    private func admit(
+        _ message: ByteBuffer, _ call: RPCCallContext, _ verdict: ProviderCaller.Verdict?,
+        isStream: Bool, _ completion: @escaping Completion
+    ) {
         if let snapshot = controller.isKnownOpen
             ? controller.cache.snapshot : controller.snapshot(for: entry)
         {
-            return admit(message, call, isStream: isStream, under: snapshot, completion)
+            return admit(message, call, verdict, isStream: isStream, under: snapshot, completion)
         }
         controller.cache.confirm { result in
             call.eventLoop.execute {
                 guard case .success(let snapshot) = result else {
-                    return completion(.failure(.policyUnconfirmed))
+                    return completion(.failure(EtcdError(AccessDenial.policyUnconfirmed)))
                 }
-                admit(message, call, isStream: isStream, under: snapshot, completion)
+                admit(message, call, verdict, isStream: isStream, under: snapshot, completion)
             }
         }
     }
 
     private func admit(
-        _ message: ByteBuffer, _ call: RPCCallContext, isStream: Bool,
-        under snapshot: PolicySnapshot,
+        _ message: ByteBuffer, _ call: RPCCallContext, _ verdict: ProviderCaller.Verdict?,
+        isStream: Bool, under snapshot: PolicySnapshot,
         _ completion: @escaping Completion
     ) {
         var refined = entry
@@ -130,8 +160,13 @@ private struct GuardedMethod: Sendable {
         // The method reports an unknown keyspace.
         let context = RequestContext(call, keyspace: (try? call.metadata.keyspace()) ?? .default)
         let result = controller.admit(
-            call.credentials, to: refined, under: snapshot, isStream: isStream,
-            bytes: message.readableBytes, context)
+            call.credentials, verdict: verdict, to: refined, under: snapshot, isStream: isStream,
+            bytes: message.readableBytes, context
+        ).mapError { denial -> EtcdError in
+            // The verdict says what is wrong with the token.
+            if denial == .invalidToken, case .failure(let error) = verdict { return error }
+            return EtcdError(denial)
+        }
         guard case .success(let admission) = result else { return completion(result) }
         guard refined.auditing != .none, admission.principal != nil else {
             call.observer = admission
@@ -148,7 +183,7 @@ private struct GuardedMethod: Sendable {
                     call.trace?.note { $0.cause = denial.code }
                 }
                 call.observer = admission
-                completion(prepared.map { _ in admission })
+                completion(prepared.map { _ in admission }.mapError { EtcdError($0) })
             }
         }
     }

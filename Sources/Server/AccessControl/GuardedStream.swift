@@ -36,14 +36,17 @@ final class GuardedStream: RPCStreamHandler, @unchecked Sendable {
         hold()
         controller.cache.confirm { [self] result in
             eventLoop.execute { [self] in
-                guard case .success = result else {
-                    writer.finish(RPCStatus(EtcdError.noLeader))
-                    return cancelled()
-                }
+                guard case .success = result else { return quorumLost() }
                 handler?.received(message: message)
                 release()
             }
         }
+    }
+
+    func quorumLost() {
+        if let writes = handler as? any DrainingStream { return writes.stop(with: .noLeader) }
+        writer.finish(RPCStatus(EtcdError.noLeader))
+        cancelled()
     }
 
     func becameWritable() { handler?.becameWritable() }

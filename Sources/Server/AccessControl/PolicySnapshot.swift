@@ -8,8 +8,14 @@ package final class Principal: Sendable {
     package let privileges: Privileges
     let generation: UInt64
     let limits: TenantLimits
+    /// nil unless the privileges come from an identity provider's token.
+    let token: ProviderCaller?
 
-    init(name: String, generation: UInt64, privileges: Privileges, limits: TenantLimits) {
+    init(
+        name: String, generation: UInt64, privileges: Privileges, limits: TenantLimits,
+        token: ProviderCaller? = nil
+    ) {
+        self.token = token
         self.name = name
         self.generation = generation
         self.privileges = privileges
@@ -29,7 +35,7 @@ final class PolicySnapshot: Sendable {
     let modRevision: Revision
     /// Asking the policy would copy it for each request.
     let enforcesRecordPolicy: Bool
-    /// The actors whose FHIR bearer tokens are refused.
+    /// The actors whose identity providers' tokens are refused.
     let lockedSubjects: Set<String>
     /// The users that are not locked.
     private let principals: [String: Principal]
@@ -59,6 +65,21 @@ final class PolicySnapshot: Sendable {
     /// nil if the user's credentials have changed since that generation.
     func principal(named name: String, generation: UInt64) -> Principal? {
         principals[name].flatMap { $0.generation == generation ? $0 : nil }
+    }
+
+    /// nil if the subject is locked.
+    func principal(of token: ProviderCaller) -> Principal? {
+        guard !lockedSubjects.contains(token.actor) else { return nil }
+        return Principal(
+            name: token.actor, generation: 0,
+            privileges: Privileges(roles: token.roles, in: policy),
+            limits: policy.limits(of: token.actor), token: token)
+    }
+
+    /// A stream's caller with the rights of this version; nil if its credentials are no longer valid.
+    func renewed(_ earlier: Principal) -> Principal? {
+        if let token = earlier.token { return principal(of: token) }
+        return principal(named: earlier.name, generation: earlier.generation)
     }
 
     func principal(identity: String) -> Principal? {

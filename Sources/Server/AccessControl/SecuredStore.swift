@@ -49,12 +49,7 @@ package final class SecuredStore: Store {
         case .keys where !admission.isStream: return .keys(principal, admission, admission.snapshot)
         case .keys:
             let snapshot = controller.cache.snapshot
-            guard
-                let current = snapshot.principal(
-                    named: principal.name, generation: principal.generation)
-            else {
-                throw .invalidToken
-            }
+            guard let current = snapshot.renewed(principal) else { throw .invalidToken }
             return .keys(current, admission, snapshot)
         }
     }

@@ -12,6 +12,10 @@ package enum MissingRight: Hashable, Sendable, CustomStringConvertible {
     case record(ServiceGrant.RecordRight)
     /// A user with the common name of the client certificate.
     case certificateUser
+    /// A claim that an administrator has mapped to a role.
+    case tokenRole
+    /// A user of the cluster, in place of an identity provider's token.
+    case clusterUser
     case approvalOfDeletion
     /// An approval, for a request that is too large to get one.
     case approvalOfLargeRequest(bytesMax: Int)
@@ -38,6 +42,11 @@ package enum MissingRight: Hashable, Sendable, CustomStringConvertible {
                 "the record policy covers these keys; use the FHIR API, or a user with the role \(right.rawValue)"
         case .certificateUser:
             return "the client certificate's common name must be the name of an unlocked user"
+        case .tokenRole:
+            return "the token needs a claim that its issuer's records-roles maps to a role"
+        case .clusterUser:
+            return
+                "on this port an identity provider's token works only for the keys of spine.v1.Records, and not in a FHIR base; use the FHIR API, or a user of the cluster"
         case .approvalOfDeletion:
             return
                 "deleting every key needs a second person's approval; send it as a DeleteRange of its own"

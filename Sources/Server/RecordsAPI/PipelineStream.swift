@@ -21,7 +21,7 @@ import WireProtocol
 /// Invariants:
 /// 1. Every operation taken is counted in `open` until its answer has been handed to `writer`.
 /// 2. `isPaused`, and the end, change on the event loop only, together with the connection's own state.
-final class PipelineStream: RPCStreamHandler, RequestStream {
+final class PipelineStream: DrainingStream, RequestStream {
     /// An operation on its way to its answer.
     struct Ticket: Sendable {
         /// The client's.
@@ -62,7 +62,8 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         var waitingReads: [Reads] = []
         var isPaused = false
         var clientIsDone = false
-        var isStopping = false
+        /// Set when the stream takes no more.
+        var ending: EtcdError?
         var hasEnded = false
 
         var isFull: Bool {
@@ -180,13 +181,15 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
 
     /// Whether there is room again, or nothing left to do.
     private func look() {
-        enum Step { case none, resume, finish, stop }
+        enum Step { case none, resume, finish, stop(EtcdError) }
         let isWritable = writer.isWritable
         let step = state.withLock { state -> Step in
             if state.hasEnded { return .none }
-            if state.open == 0, state.isStopping { return .stop }
+            if state.open == 0, let ending = state.ending { return .stop(ending) }
             if state.open == 0, state.clientIsDone { return .finish }
-            guard state.isPaused, !state.isStopping, state.hasRoom, isWritable else { return .none }
+            guard state.isPaused, state.ending == nil, state.hasRoom, isWritable else {
+                return .none
+            }
             state.isPaused = false
             return .resume
         }
@@ -196,17 +199,18 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         case .finish:
             writer.finish()
             close()
-        case .stop: end(.takesNoMore)
+        case .stop(let ending): end(ending)
         }
     }
 
     // MARK: What the node does, on any thread
 
-    /// Takes no more, and ends when all that was taken is answered.
-    func stop() {
+    func stop() { stop(with: .takesNoMore) }
+
+    func stop(with error: EtcdError) {
         eventLoop.execute { [self] in
             let mustPause = state.withLock { state in
-                state.isStopping = true
+                state.ending = error
                 defer { state.isPaused = true }
                 return !state.isPaused && !state.hasEnded
             }

@@ -92,6 +92,7 @@ package struct KeyspaceRouter: Sendable {
             return .backup
         // A permission outlives its keyspace, and must still be shown and revoked.
         case MethodPath.Auth.roleGet, MethodPath.Auth.roleRevokePermission: return nil
+        case _ where MethodPath.reflection.contains(path): return nil
         default: return path.hasPrefix("/spine.v1.Keyspaces/") ? nil : .cluster
         }
     }

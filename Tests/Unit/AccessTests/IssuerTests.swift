@@ -119,6 +119,32 @@ import Testing
         #expect(error?.description.contains(cause) == true, "\(error?.description ?? "")")
     }
 
+    private static let records: String =
+        "idp:\n  issuer: i\n  jwks: keys.json\n  audiences: {records: r}\n"
+
+    @Test(arguments: [
+        (Self.records, "the setting records-roles is missing"),
+        (Self.head + "  records-roles: {a: b}", "audiences needs an entry for records"),
+        (Self.records + "  records-roles: {a: [b, root]}", "line 5: a: the role root is built in"),
+        (Self.records + "  records-roles: {a: recovery}", "built in"),
+        (Self.records + "  records-roles: {system/*.rs: b}", "a SMART scope cannot"),
+        (Self.records + "  records-roles: {user.all.read: b}", "a SMART scope cannot"),
+    ])
+    func aMistakeInTheRolesOfTheRecordsAPIIsNamed(text: String, cause: String) {
+        let error = #expect(throws: BearerError.self) { try Issuer.parse(Array(text.utf8)) }
+        #expect(error?.description.contains(cause) == true, "\(error?.description ?? "")")
+    }
+
+    @Test func onlyMappedClaimsGiveRolesOnTheRecordsAPI() throws {
+        let text: String = Self.records + "  records-roles: {a: [one, two], b: three}"
+        let issuer = try Issuer.parse(Array(text.utf8))[0]
+        let claims = try JSONParser.parse(
+            Array(#"{"iss":"i","aud":"r","sub":"s","exp":1,"scope":"a three root"}"#.utf8))
+        let token = try VerifiedToken(claims: claims, issuer: issuer, base: Audience.records)
+        #expect(token.recordsRoles == ["one", "two"])
+        #expect(throws: BearerError.self) { try VerifiedToken(claims: claims, issuer: issuer) }
+    }
+
     @Test func aDamagedFileNeverGivesAnIssuerWithoutALimit() {
         var (chance, accepted) = (SeededGenerator(seed: 1), 0)
         for _ in 0..<500 {

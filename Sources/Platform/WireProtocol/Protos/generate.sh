@@ -40,4 +40,5 @@ protoc --plugin=protoc-gen-swift="$plugin" \
     --swift_opt=Visibility=Package --swift_opt=FileNaming=PathToUnderscores \
     --swift_out="$generated" \
     etcd/*.proto spine/v1/*.proto
+./describe.sh
 echo "wrote $(ls "$generated" | wc -l) files to Sources/Platform/WireProtocol/Generated"

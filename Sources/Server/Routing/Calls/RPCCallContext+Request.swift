@@ -79,6 +79,15 @@ extension Credentials {
             header.utf8.dropFirst(6).first == 0x20 && header.prefix(6).lowercased() == "bearer"
         self = .token(hasScheme ? String(header.dropFirst(7).drop { $0 == " " }) : header)
     }
+
+    /// A JWT has two dots, and the cluster's own tokens have one.
+    package static func isJWT(_ token: String) -> Bool {
+        var token: String = token
+        return token.withUTF8 { text in
+            let dot = UInt8(ascii: ".")
+            return text.firstIndex(of: dot) != text.lastIndex(of: dot)
+        }
+    }
 }
 
 extension RPCStatus {
@@ -112,7 +121,9 @@ extension RPCMetadata {
     fileprivate static let callerName = "spine-caller"
     fileprivate static let identityName = "spine-identity"
     fileprivate static let certificateName = "spine-certificate-bin"
-    private static let credentialBytesMax = 1_024
+    private static let certificateNameBytesMax = 1_024
+    /// As long as an identity provider's token may be.
+    private static let tokenBytesMax = 16 << 10
 
     /// The longest forwarded value. An oversized header would end a connection that many clients share.
     package static let forwardedBytesMax = 128
@@ -131,11 +142,11 @@ extension RPCMetadata {
         // A token that cannot be forwarded is invalid, which is not the same as absent.
         case .token(let token):
             let isSendable =
-                token.utf8.count <= Self.credentialBytesMax
+                token.utf8.count <= Self.tokenBytesMax
                 && token.utf8.allSatisfy { 0x21...0x7E ~= $0 }
             add(Self.tokenName, isSendable ? token : "invalid")
         case .certificate(let name):
-            addBinary(Self.certificateName, Array(name.utf8.prefix(Self.credentialBytesMax)))
+            addBinary(Self.certificateName, Array(name.utf8.prefix(Self.certificateNameBytesMax)))
         case .forwarded(let identity): add(Self.identityName, identity)
         }
         if let keyspace { add("spine-keyspace", keyspace) }
