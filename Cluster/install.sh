@@ -19,7 +19,8 @@ PROFILE_PACKAGES=(linux-perf)
 PACKAGING_PACKAGES=(binutils dpkg-dev patchelf python3)
 PACKAGE_TEST_PACKAGES=("${PACKAGING_PACKAGES[@]}" fish lintian man-db mmdebstrap procps systemd-container zsh)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
-    xz-utils curl iproute2 python3-grpcio python3-pytest python3-etcd3 python3-pip python3-jwt python3-cryptography "${RECOVERY_PACKAGES[@]}")
+    xz-utils curl iproute2 python3-grpcio python3-pytest python3-etcd3 python3-pip python3-jwt python3-cryptography
+    protobuf-compiler-grpc python3-protobuf "${RECOVERY_PACKAGES[@]}")
 # From conda-forge.
 KUBERNETES_TOOLS=(kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3)
 SBOM_TOOLS=(syft=1.44.0)

@@ -105,6 +105,7 @@ tools() {
     ! wanted Recovery Soak Compatibility demo documents rehearsal || install_minio
     ! wanted browser || install_packages "${CONSOLE_PACKAGES[@]}"
     ! wanted Monitoring || install_prometheus
+    ! wanted languages || install_conda grpcurl grpcurl=1.9.3
     ! wanted requests || install_conda otel-tui otel-tui=0.7.1
     ! wanted lint || single "lint" 600 bash Cluster/lint.sh
 }
