@@ -125,6 +125,7 @@ extension FHIRResponder {
         guard
             HeaderElement.list(head.fields[.contentEncoding]).allSatisfy({ $0.name == "identity" })
         else { throw FHIRFailure(415, .notSupported, "The body must have no Content-Encoding") }
+        upload.digests = try BodyDigests(head.fields)
         var limits = service.limits
         if !isLarge { limits.bodyBytesMax = limits.facadeBodyBytesMax }
         return Array(buffer: try await upload.receive(limits: limits, memory: memory))

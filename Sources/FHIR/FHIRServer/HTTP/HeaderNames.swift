@@ -15,6 +15,7 @@ extension MessageHeaders.Name {
     static let allow: Self = Self("Allow")!
     static let authorization: Self = Self("Authorization")!
     static let cacheControl: Self = Self("Cache-Control")!
+    static let contentDigest: Self = Self("Content-Digest")!
     static let contentEncoding: Self = Self("Content-Encoding")!
     static let contentRange: Self = Self("Content-Range")!
     static let contentSecurityPolicy: Self = Self("Content-Security-Policy")!
@@ -30,8 +31,10 @@ extension MessageHeaders.Name {
     static let origin: Self = Self("Origin")!
     static let prefer: Self = Self("Prefer")!
     static let range: Self = Self("Range")!
+    static let reprDigest: Self = Self("Repr-Digest")!
     static let retryAfter: Self = Self("Retry-After")!
     static let secFetchSite: Self = Self("Sec-Fetch-Site")!
+    static let trailer: Self = Self("Trailer")!
     static let userAgent: Self = Self("User-Agent")!
     static let vary: Self = Self("Vary")!
     static let warning: Self = Self("Warning")!

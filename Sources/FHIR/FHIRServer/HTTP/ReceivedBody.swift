@@ -36,6 +36,7 @@ struct ReceivedBody {
         }
         let memory: MemoryBudget = reservation.budget
         decoder = try BodyDecoder(head.fields, request, memory: memory)
+        upload.digests = try BodyDigests(head.fields)
         guard
             var binary = BinaryUpload(
                 request, head, isCompressed: decoder.isGzip, db: db, reservation: reservation)

@@ -12,6 +12,8 @@ struct Upload {
     private(set) var isIncomplete: Bool
     private let declaredBytes: Int
     private var hasAsked = false
+    /// Set by the member that serves the request. One that forwards it leaves the check to that member.
+    var digests: BodyDigests?
 
     init(_ head: RequestHead, from client: any FHIRConnection) {
         self.client = client
@@ -41,6 +43,7 @@ struct Upload {
                 within: .seconds(limits.bodySecondsMax), memory: memory)
         let bytes: ByteBuffer = try Self.checked(received, limits, memory)
         isIncomplete = false
+        try digests?.add(Array(buffer: bytes), isLast: true)
         return bytes
     }
 
@@ -55,6 +58,7 @@ struct Upload {
                 of: count, isAwaited: isAwaited, within: .seconds(limits.bodySecondsMax),
                 memory: memory), limits, memory)
         isIncomplete = bytes.readableBytes == count
+        try digests?.add(Array(buffer: bytes), isLast: !isIncomplete)
         return bytes
     }
 
