@@ -24,7 +24,8 @@ extension Checker {
         variables: [String: FHIRPathCollection] = [:]
     ) throws -> Verdict {
         let result = try evaluate(at: node, rule: rule, variables: variables) {
-            try expression.get().evaluateBoolean(on: node, in: $0) == true
+            try expression.get().checkContentIsPresent(at: node)
+            return try expression.get().evaluateBoolean(on: node, in: $0) == true
         }
         return result.map { Verdict($0) } ?? .unknown
     }

@@ -19,6 +19,13 @@ extension ParameterSpec {
                 }
                 inputs.append((base, [base]))
             }
+            for text in [expression] + components.map(\.expression)
+            where (try? FHIRPathExpression(text))?.namesContent == true {
+                return Parameter.DefinitionProblem(
+                    description:
+                        "it reads the content in 'data', which may be in a document bucket and is not indexed. Use the attachment's size or hash",
+                    isCommon: true)
+            }
             let elements = try check(expression, "the expression", as: kind, on: inputs)
             for (number, component) in components.enumerated() {
                 _ = try check(

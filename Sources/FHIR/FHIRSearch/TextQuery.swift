@@ -105,6 +105,13 @@ indirect enum TextQuery {
             }
         case .object(let object):
             for member in object.members where member.name != "resourceType" {
+                // Base64 has no words, and may be in the document bucket. SampledData has numbers.
+                if member.name == "_data"
+                    || member.name == "data" && member.value.string != nil
+                        && object["dimensions"] == nil
+                {
+                    continue
+                }
                 append(member.value, isNarrative: member.name == "div", to: &all)
                 all.append(0)
             }

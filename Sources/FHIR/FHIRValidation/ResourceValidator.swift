@@ -17,8 +17,12 @@ package struct ResourceValidator: Sendable {
     package static let stringCharactersMax = 1_048_576
 
     private let rules = RuleTable.r4
+    private let hasWrongHash: (@Sendable (JSONObject) -> Bool)?
 
-    package init() {}
+    /// - Parameter hasWrongHash: compares an Attachment's `hash` with its `data`. This target has no SHA-1.
+    package init(hasWrongHash: (@Sendable (JSONObject) -> Bool)? = nil) {
+        self.hasWrongHash = hasWrongHash
+    }
 
     /// - Parameters:
     ///   - warnings: false skips the checks that can only warn, which is faster.
@@ -30,6 +34,7 @@ package struct ResourceValidator: Sendable {
     ) -> ValidationResult {
         var walker = Walker(rules: rules, reportsWarnings: warnings, budget: budget)
         walker.checksTolerated = warnings || tolerated
+        walker.hasWrongHash = hasWrongHash
         walker.checkResource(resource, isContained: false)
         walker.checkNarrativeLinks()
         return walker.result
@@ -52,6 +57,7 @@ struct Walker {
     private(set) var errors: [ValidationIssue] = []
     private var warnings: [ValidationIssue] = []
     var checksTolerated = false
+    var hasWrongHash: ((JSONObject) -> Bool)?
     var tolerated: [ValidationIssue] = []
     var narrativeLinks = NarrativeLinkTargets()
 

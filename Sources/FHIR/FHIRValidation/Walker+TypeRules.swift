@@ -92,6 +92,11 @@ extension Walker {
     }
 
     private mutating func checkAttachment(_ object: JSONObject) {
+        if hasWrongHash?(object) == true {
+            report(
+                .value, at: "hash",
+                "The hash is not that of the data. Give the SHA-1 of the decoded bytes, in base64.")
+        }
         guard case .number(let text) = object["size"], let size = Int(text),
             let actual = object["data"]?.string?.withBytes(PrimitiveFormat.base64Size),
             size != actual

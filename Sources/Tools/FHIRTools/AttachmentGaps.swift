@@ -11,6 +11,7 @@ enum AttachmentGaps {
     private static let hapiMarker =
         "http://hapifhir.io/fhir/StructureDefinition/externalized-binary-"
     private static let ownMarker = "urn:spine:content"
+    private static let ownLink: JSONValue = "urn:spine:content-link"
     /// Marks content that a migration could not fetch, with the cause.
     private static let causeURL = "urn:spine:migration:missing"
 
@@ -60,13 +61,26 @@ enum AttachmentGaps {
         marked(in: resource).reduce(resource) { cleaned, path in
             cleaned.changing(path[...]) { holder in
                 guard holder["data"] != nil else { return holder }
-                // Our pages add this URL in place of the data.
-                let isStandIn = holder["url"]?.string?.contains("/$content?sha256=") == true
-                return withExtensions(isStandIn ? holder.setting("url", to: nil) : holder) {
+                return withExtensions(withoutLink(holder)) {
                     $0.filter { !isMarker($0) }
                 }
             }
         }
+    }
+
+    /// Our pages add a link in place of the data: as the URL, or as an extension, which a Binary has in `meta`.
+    private static func withoutLink(_ holder: JSONValue) -> JSONValue {
+        let isBinary: Bool = holder["resourceType"] != nil
+        let owner: JSONValue? = isBinary ? holder["meta"] : holder
+        let all: [JSONValue] = owner?["extension"]?.array ?? []
+        let kept: [JSONValue] = all.filter { $0["url"] != ownLink }
+        guard let owner, kept.count < all.count else {
+            let isStandIn = holder["url"]?.string?.contains("/$content?sha256=") == true
+            return isStandIn ? holder.setting("url", to: nil) : holder
+        }
+        let cleaned: JSONValue = owner.setting("extension", to: kept.isEmpty ? nil : .array(kept))
+        guard isBinary else { return cleaned }
+        return holder.setting("meta", to: cleaned.object?.members.isEmpty == true ? nil : cleaned)
     }
 
     private static func marked(in resource: JSONValue) -> [Path] {

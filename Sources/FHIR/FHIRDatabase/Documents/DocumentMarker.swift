@@ -6,9 +6,12 @@ import RecordModel
 /// SHA-256 (docs/formats/documents.md).
 ///
 /// A marker gives no access by itself. It has content only in a version whose terms have a document with its digest.
+///
+/// A rendered marker has a link beside it, which survives a client that drops the extensions of primitives. The link is an
+/// Attachment's `url`. If that is taken it is an extension, which a Binary has in `meta`.
 package enum DocumentMarker {
     package static let url = "urn:spine:content"
-    private static let operation = "/$content?sha256="
+    static let linkURL = "urn:spine:content-link"
     /// Signature and SampledData have `data` too, and required elements that are not among these.
     private static let attachmentElements: Set<Substring> = [
         "id", "extension", "contentType", "language", "data", "url", "size", "hash", "title",
@@ -21,7 +24,7 @@ package enum DocumentMarker {
             .string
     }
 
-    static func isContent(_ element: JSONObject) -> Bool {
+    package static func isContent(_ element: JSONObject) -> Bool {
         element["resourceType"] == "Binary"
             || element.members.allSatisfy {
                 attachmentElements.contains($0.name.drop { $0 == "_" })
@@ -54,43 +57,101 @@ package enum DocumentMarker {
         return filled
     }
 
-    /// The element without the `url` that `linking` has added.
+    /// Puts `data`, by digest, in place of the markers of a resource and their links.
+    package static func filling(_ resource: JSONValue, from contents: [String: JSONValue])
+        -> JSONValue
+    {
+        rewriting(resource) { element in
+            digest(in: element).flatMap { contents[$0] }.map { filling(element, with: $0) }
+                ?? element
+        }
+    }
+
+    /// The element with the marker that a client may have dropped.
+    static func ensuring(_ digest: String, in element: JSONObject) -> JSONObject {
+        Self.digest(in: element) == nil ? marking(element, digest: digest) : element
+    }
+
+    /// The link of an element, if it has the form that `linking` gives.
+    package static func link(in element: JSONObject) -> ContentLink? {
+        let text: String? =
+            linkExtension(in: element)?["valueUrl"]?.string ?? element["url"]?.string
+        guard let link = text.flatMap(ContentLink.init), isContent(element) else { return nil }
+        return link
+    }
+
+    /// Whether the element has a marker, or a link that a page of this base has given.
+    static func standsIn(_ element: JSONObject, under bases: [String]) -> Bool {
+        digest(in: element) != nil || linkExtension(in: element) != nil
+            || link(in: element)?.isStandIn(under: bases) == true
+    }
+
+    private static func linkExtension(in element: JSONObject) -> JSONValue? {
+        let holder: JSONObject? = element["resourceType"] == nil ? element : element["meta"]?.object
+        return holder?["extension"]?.array?.first { $0["url"]?.string == linkURL }
+    }
+
+    /// Replaces the extension with the link.
+    private static func settingLink(_ text: String?, in element: JSONObject) -> JSONObject {
+        let isBinary: Bool = element["resourceType"] != nil
+        var holder: JSONObject = isBinary ? element["meta"]?.object ?? JSONObject() : element
+        var all: [JSONValue] = holder["extension"]?.array ?? []
+        all.removeAll { $0["url"]?.string == linkURL }
+        if let text { all.append(["url": .string(linkURL), "valueUrl": .string(text)]) }
+        holder["extension"] = all.isEmpty ? nil : .array(all)
+        guard isBinary else { return holder }
+        var binary: JSONObject = element
+        binary["meta"] = holder.members.isEmpty ? nil : .object(holder)
+        return binary
+    }
+
+    /// A marked element without the link that `linking` has added.
     static func unlinking(_ element: JSONObject) -> JSONObject {
-        guard let digest = digest(in: element),
-            element["url"]?.string?.hasSuffix(operation + digest) == true
-        else { return element }
+        if linkExtension(in: element) != nil { return settingLink(nil, in: element) }
+        guard let digest = digest(in: element), link(in: element)?.digest == digest else {
+            return element
+        }
         var unlinked: JSONObject = element
         unlinked["url"] = nil
         return unlinked
     }
 
-    /// Gives each marked Attachment of a rendered version the `url` of its content, unless it has one of its own.
+    /// A rendered version without the links that `linking` has added.
+    package static func unlinked(_ resource: JSONValue) -> JSONValue {
+        rewriting(resource, unlinking)
+    }
+
+    /// Gives each marker of a rendered version the link to its content.
     package static func linking(_ resource: JSONValue, terms: [IndexTerm]) -> JSONValue {
         guard StoredDocument.areNamed(in: terms), let type = resource["resourceType"]?.string,
             let id = resource["id"]?.string, let version = resource["meta"]?["versionId"]?.string
         else { return resource }
         return rewriting(resource) { element in
-            guard let digest = digest(in: element), element["url"] == nil,
-                element["resourceType"] == nil
-            else { return element }
+            guard let digest = digest(in: element) else { return element }
+            let text: String = "\(type)/\(id)/_history/\(version)/$content?sha256=\(digest)"
+            guard element["url"] == nil, element["resourceType"] == nil else {
+                return settingLink(text, in: element)
+            }
             var linked: JSONObject = element
-            linked.set(
-                "url", to: .string("\(type)/\(id)/_history/\(version)\(operation)\(digest)"),
-                after: "_data")
+            linked.set("url", to: .string(text), after: "_data")
             return linked
         }
     }
 
-    /// Passes each object with `data` or `_data` to `change`, in a fixed order.
-    package static func rewriting(_ value: JSONValue, _ change: (JSONObject) -> JSONObject)
-        -> JSONValue
-    {
+    /// Passes each object with `data`, `_data` or a link to `change`, in a fixed order.
+    ///
+    /// - Parameter isMeta: the value only holds the link of its Binary.
+    package static func rewriting(
+        _ value: JSONValue, isMeta: Bool = false, _ change: (JSONObject) -> JSONObject
+    ) -> JSONValue {
         switch value {
         case .array(let items): return .array(items.map { rewriting($0, change) })
         case .object(var object):
-            object.mapValues { _, member in rewriting(member, change) }
-            return .object(
-                object["data"] == nil && object["_data"] == nil ? object : change(object))
+            object.mapValues { rewriting($1, isMeta: $0 == "meta", change) }
+            let isPassed: Bool =
+                object["data"] != nil || object["_data"] != nil
+                || !isMeta && link(in: object) != nil
+            return .object(isPassed ? change(object) : object)
         default: return value
         }
     }
@@ -111,7 +172,8 @@ struct ContentSurvey {
     /// The resource's JSON has no more bytes.
     private(set) var bytesAtMost = 0
     private(set) var longestData = 0
-    private(set) var hasMarker = false
+    /// It has a marker or a link.
+    private(set) var hasStandIn = false
 
     init(_ resource: JSONObject) { add(resource) }
 
@@ -121,11 +183,22 @@ struct ContentSurvey {
             bytesAtMost += 6 * length + 4
             if length == 4, case .string(let text) = member.value, member.name == "data" {
                 longestData = max(longestData, text.utf8.count)
-            } else if length == 5, member.name == "_data" {
-                hasMarker = hasMarker || DocumentMarker.digest(in: object) != nil
+            } else if length == 3, case .string(let text) = member.value, Self.mayStandIn(text),
+                member.name == "url"
+            {
+                hasStandIn =
+                    hasStandIn || text == DocumentMarker.url || text == DocumentMarker.linkURL
+                    || ContentLink(text) != nil
             }
             add(member.value)
         }
+    }
+
+    /// Decides by length for most URLs: those of the two extensions, or that of a link with its digest.
+    private static func mayStandIn(_ url: String) -> Bool {
+        let count: Int = url.utf8.count
+        return count == DocumentMarker.url.utf8.count || count == DocumentMarker.linkURL.utf8.count
+            || count > 80 && url.containsByte { $0 == UInt8(ascii: "?") }
     }
 
     private mutating func add(_ value: JSONValue) {

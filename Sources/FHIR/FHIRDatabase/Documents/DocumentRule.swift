@@ -10,8 +10,11 @@ import RecordModel
 /// 1. A stored marker has a document, and a document has a marker.
 /// 2. A document belongs to one resource. A version gets it from its own request, or from the version that it replaces.
 /// 3. A resource with its content in place fits into a request, so its export can be imported.
+/// 4. A marker or link gives a write only content of the same resource, and only content that the writer may read.
 struct DocumentRule: Sendable {
+    /// As the writer sees the base.
     private let db: Database
+    private let base: String
     /// These three are positions in `WriteSet.resources`.
     private var marked: [Int] = []
     private var large: [Int] = []
@@ -20,16 +23,14 @@ struct DocumentRule: Sendable {
     private var bytesMax: Int { db.limits.bodyBytesMax }
 
     /// nil if the writes have nothing for it to do.
-    init?(_ writes: WriteSet, db: Database) {
+    init?(_ writes: WriteSet, db: Database, base: String) {
         guard writes.isFromClient else { return nil }
-        self.db = db
+        (self.db, self.base) = (db, base)
         for (number, resource) in writes.resources.enumerated() {
             let survey = ContentSurvey(resource.tree)
-            if survey.hasMarker { marked.append(number) }
-            if survey.hasMarker || survey.bytesAtMost > bytesMax { mayBeTooLarge.append(number) }
-            if survey.longestData > 0, survey.longestData > db.documents?.thresholdBytes ?? .max,
-                !isReadByService(resource)
-            {
+            if survey.hasStandIn { marked.append(number) }
+            if survey.hasStandIn || survey.bytesAtMost > bytesMax { mayBeTooLarge.append(number) }
+            if survey.longestData > 0, survey.longestData > db.documents?.thresholdBytes ?? .max {
                 large.append(number)
             }
         }
@@ -44,46 +45,108 @@ struct DocumentRule: Sendable {
             || db.services.owners.contains { $0.claims(resource.type, resource.id, resource.tree) }
     }
 
-    /// Call it once the writer is known to be allowed to replace the stored versions.
+    /// Leaves each marker and link as a bare marker with its document, or as `data`.
     func resolveMarkers(_ writes: inout WriteSet) async throws(FHIRFailure) {
-        var outdated: Set<Int> = []
+        var fetchedBytes = 0
         for number in marked {
-            var resource: KeptResource = writes.resources[number]
-            var wanted: Set<String> = []
-            let tree: JSONValue = DocumentMarker.rewriting(.object(resource.tree)) { element in
-                guard let digest = DocumentMarker.digest(in: element) else { return element }
-                if let data = element["data"] { return DocumentMarker.filling(element, with: data) }
-                wanted.insert(digest)
-                return DocumentMarker.unlinking(element)
-            }
-            resource.tree = tree.object ?? resource.tree
-            func keep(_ documents: [StoredDocument]) {
-                for document in documents where wanted.remove(Hex.encode(document.digest)) != nil {
-                    resource.terms = (resource.terms + document.terms).sortedWithoutDuplicates()
-                }
-            }
-            keep(writes.uploaded.map { [$0] } ?? [])
-            if !wanted.isEmpty, !resource.hasNewID {
-                let stored: Record? = try await db.record(resource.key)
-                let version: Precondition = stored.map { .version($0.modRevision) } ?? .absent
-                let added = version.compares(resource.key).filter { !writes.compares.contains($0) }
-                writes.compares += added
-                // An edit has a compare of the version that it was made from, and that now fails.
-                if resource.isEdit, !added.isEmpty { outdated.insert(number) }
-                keep(stored.map { StoredDocument.all(in: $0.terms) } ?? [])
-            }
-            guard wanted.isEmpty || outdated.contains(number) else {
-                throw resource.located(Self.foreignMarker)
-            }
-            writes.resources[number] = resource
+            let resource: KeptResource = writes.resources[number]
+            do throws(FHIRFailure) {
+                let resolved: KeptResource = try await resolve(resource, &writes, &fetchedBytes)
+                writes.resources[number] = resolved
+            } catch { throw resource.located(error) }
         }
         for number in mayBeTooLarge { try checkSize(of: writes.resources[number]) }
     }
 
+    private func resolve(_ sent: KeptResource, _ writes: inout WriteSet, _ fetchedBytes: inout Int)
+        async throws(FHIRFailure) -> KeptResource
+    {
+        var resource: KeptResource = sent
+        let elements: [JSONObject] = DocumentMarker.elements(in: .object(sent.tree))
+        let uploaded: [StoredDocument] = writes.uploaded.map { [$0] } ?? []
+        var available: [String: StoredDocument] = Dictionary(
+            uniqueKeysWithValues: uploaded.map { (Hex.encode($0.digest), $0) })
+        var (storedLinks, isOutdated): ([ContentLink], Bool) = ([], false)
+        let needsStored: Bool = elements.contains {
+            $0["data"] == nil && DocumentMarker.digest(in: $0).flatMap { available[$0] } == nil
+        }
+        if needsStored, !sent.hasNewID {
+            let stored: Record? = try await replacedVersion(of: sent, isMerge: writes.isMerge)
+            if stored != nil || sent.isEdit {
+                let added = Precondition(unchanged: stored).compares(sent.key).filter {
+                    !writes.compares.contains($0)
+                }
+                writes.compares += added
+                // An edit has a compare of the version that it was made from, and that now fails.
+                isOutdated = sent.isEdit && !added.isEmpty
+            }
+            if let stored, let tree = try StoredResource(stored)?.tree {
+                available.merge(try NamedDocument.shown(in: stored).mapValues(\.stored)) { a, _ in a
+                }
+                storedLinks = DocumentMarker.elements(in: .object(tree)).compactMap(
+                    DocumentMarker.link)
+            }
+        }
+
+        let bases: [String] = db.linkBases(base)
+        /// The digest of the content that an element stands for.
+        func wanted(by element: JSONObject) -> String? {
+            if let digest = DocumentMarker.digest(in: element) { return digest }
+            guard let link = DocumentMarker.link(in: element) else { return nil }
+            let isOurs: Bool =
+                DocumentMarker.standsIn(element, under: bases)
+                || link.target.key == sent.key && available[link.digest] != nil
+            return isOurs ? link.digest : nil
+        }
+        // A concurrent update may have replaced the content since the writer's search. The write brings it back, as one with
+        // `data` would. It is copied, because the earlier version's objects may be collected at any time.
+        var earlier: [String: JSONValue] = [:]
+        for element in elements where element["data"] == nil {
+            guard let digest = wanted(by: element), available[digest] == nil, earlier[digest] == nil
+            else { continue }
+            let link: ContentLink? = DocumentMarker.link(in: element)
+            if let link, link.digest == digest, link.target.key == sent.key,
+                let document = try await db.document(at: link),
+                fetchedBytes + document.bytes <= DocumentText.wholeBytesMax
+            {
+                fetchedBytes += document.bytes
+                earlier[digest] = try await db.data(of: document)
+            } else if !isOutdated,
+                DocumentMarker.digest(in: element) != nil || link.map(storedLinks.contains) != true
+            {
+                throw Self.foreignMarker
+            }
+        }
+
+        let tree: JSONValue = DocumentMarker.rewriting(.object(sent.tree)) { element in
+            guard let digest = wanted(by: element) else { return element }
+            let marked: JSONObject = DocumentMarker.ensuring(digest, in: element)
+            if let data = element["data"] ?? earlier[digest] {
+                return DocumentMarker.filling(marked, with: data)
+            }
+            // An earlier release has stored this link without its content.
+            guard let document = available[digest] else { return element }
+            resource.terms += document.terms
+            return DocumentMarker.unlinking(marked)
+        }
+        resource.tree = tree.object ?? sent.tree
+        resource.terms = resource.terms.sortedWithoutDuplicates()
+        return resource
+    }
+
+    /// nil also if the writer may neither read it nor find it. The server has made an edit from a version that it has read.
+    private func replacedVersion(of resource: KeptResource, isMerge: Bool) async throws(FHIRFailure)
+        -> Record?
+    {
+        if resource.isEdit || isMerge { return try await db.unscreened.record(resource.key) }
+        return try await db.shownVersion(resource.type, resource.id)
+    }
+
     static let foreignMarker = FHIRFailure(
         .brokenRule, .businessRule,
-        "The extension \(DocumentMarker.url) stands for content that the current version of this resource does not have. "
-            + "Send the content in 'data': a read of the resource that has it returns it")
+        "The extension \(DocumentMarker.url), or a link to $content, stands for content that this resource does not have, "
+            + "or that you may not read. Send the content in 'data': a read of the resource that has it returns it"
+    )
 
     /// A Binary's own content may be larger, because its request is streamed.
     private func checkSize(of resource: KeptResource) throws(FHIRFailure) {
@@ -114,7 +177,8 @@ struct DocumentRule: Sendable {
     func upload(_ resources: [KeptResource]) async throws(FHIRFailure) -> [Int: [StoredDocument?]] {
         guard let settings = db.documents else { return [:] }
         var uploads: [Int: [StoredDocument?]] = [:]
-        for number in large {
+        // A link to an earlier version has become `data`.
+        for number in Set(large + marked).sorted() where !isReadByService(resources[number]) {
             let resource: KeptResource = resources[number]
             for element in DocumentMarker.elements(in: .object(resource.tree)) {
                 var document: StoredDocument?
@@ -141,7 +205,9 @@ struct DocumentRule: Sendable {
                 documents[...], Set(StoredDocument.all(in: resource.terms).map(\.digest))
             )
             let tree: JSONValue = DocumentMarker.rewriting(.object(resource.tree)) { element in
-                guard let document = rest.popFirst() ?? nil else { return element }
+                guard let document = rest.popFirst() ?? nil, element["data"] != nil else {
+                    return element
+                }
                 if digests.insert(document.digest).inserted { resource.terms += document.terms }
                 return DocumentMarker.marking(element, digest: Hex.encode(document.digest))
             }

@@ -1,3 +1,4 @@
+import JSON
 import ObjectStorage
 import Primitives
 import RecordModel
@@ -47,6 +48,19 @@ package struct NamedDocument: Sendable {
                     "\(String(decoding: record.key, as: UTF8.self))/_history/\(record.modRevision)"
             )
         }
+    }
+
+    static func byDigest(_ documents: [NamedDocument]) -> [String: NamedDocument] {
+        Dictionary(documents.map { (Hex.encode($0.stored.digest), $0) }) { $1 }
+    }
+
+    /// By digest, those whose markers the record has. A redacted resource keeps the terms of the attachments that it has lost.
+    package static func shown(in record: Record) throws(FHIRFailure) -> [String: NamedDocument] {
+        guard StoredDocument.areNamed(in: record.terms), let tree = try StoredResource(record)?.tree
+        else { return [:] }
+        let marked = Set(
+            DocumentMarker.elements(in: .object(tree)).compactMap(DocumentMarker.digest))
+        return byDigest(all(of: record)).filter { marked.contains($0.key) }
     }
 }
 

@@ -17,7 +17,7 @@ package struct DocumentSlots: Sendable {
 
     package mutating func reserving(_ available: [NamedDocument], in value: JSONValue) -> JSONValue
     {
-        let known = Dictionary(available.map { (Hex.encode($0.stored.digest), $0) }) { $1 }
+        let known = NamedDocument.byDigest(available)
         return DocumentMarker.rewriting(value) { element in
             guard let document = DocumentMarker.digest(in: element).flatMap({ known[$0] }) else {
                 return element
@@ -103,6 +103,21 @@ package struct DocumentText: Sendable {
         return bytes
     }
 
+    /// All the bytes, for code that examines the content.
+    package func whole(_ db: Database) async throws(FHIRFailure) -> Bytes {
+        // A chunk of lines may end with a resource of the largest size.
+        let bytesMax: Int = 2 * Self.wholeBytesMax
+        guard contentBytes <= bytesMax else {
+            throw FHIRFailure(
+                .brokenRule, .tooCostly,
+                "The request would examine more than \(bytesMax) bytes of content in the document bucket. Leave 'data' out of it"
+            )
+        }
+        var (text, bytes): (DocumentText, Bytes) = (self, [])
+        while let piece = try await text.next(db) { bytes += piece }
+        return bytes
+    }
+
     /// nil at the end.
     package mutating func next(_ db: Database) async throws(FHIRFailure) -> Bytes? {
         switch segments.first {
@@ -153,8 +168,28 @@ package struct DocumentText: Sendable {
 }
 
 extension Database {
+    /// The value that `data` has without a bucket.
+    func data(of document: NamedDocument) async throws(FHIRFailure) -> JSONValue {
+        .string(
+            String(decoding: try await DocumentText([.base64(document)]).whole(self), as: UTF8.self)
+        )
+    }
+
+    /// The same for the documents of one version, by digest.
+    package func data(of documents: [String: NamedDocument]) async throws(FHIRFailure)
+        -> [String: JSONValue]
+    {
+        var contents: [String: JSONValue] = [:]
+        for (digest, document) in documents { contents[digest] = try await data(of: document) }
+        return contents
+    }
+
     /// The lines of an export file with their content in place. The caller has been allowed these versions.
-    package func withDocuments(_ lines: Bytes) async throws(FHIRFailure) -> DocumentText {
+    ///
+    /// - Parameter keepsMarkers: only removes their links.
+    package func withDocuments(_ lines: Bytes, keepsMarkers: Bool = false) async throws(FHIRFailure)
+        -> DocumentText
+    {
         let marker = Data(DocumentMarker.url.utf8)
         guard Data(lines).range(of: marker) != nil else { return DocumentText(lines) }
         var (slots, output) = (DocumentSlots(), Bytes())
@@ -167,7 +202,9 @@ extension Database {
                     )
                 }
             }
-            if let resource = marked,
+            if let resource = marked, keepsMarkers {
+                DocumentMarker.unlinked(resource).write(into: &output)
+            } else if let resource = marked,
                 let type = resource["resourceType"]?.string, let id = resource["id"]?.string,
                 let revision = resource["meta"]?["versionId"]?.string.flatMap(EntityTag.version)
             {

@@ -30,7 +30,7 @@ final class Commit: Sendable {
 
     /// It repeats the write itself if one of its own conditions fails. The caller repeats it for the others.
     func run(_ writes: WriteSet) async throws(FHIRFailure) -> Committed {
-        let documents = DocumentRule(writes, db: unscreened)
+        let documents = DocumentRule(writes, db: db, base: base)
         let (sent, first, broken) = try await prepared(writes, documents)
         var validating = unscreened
         // The same resources are validated again.
@@ -137,7 +137,7 @@ final class Commit: Sendable {
 
     /// Completes and authorizes the writes, and adds the compares under which the result holds.
     ///
-    /// - Returns: also the resources with only their links resolved. The writer answers for that content.
+    /// - Returns: also the resources with only their markers and links resolved. The writer answers for that content.
     private func prepared(_ given: WriteSet, _ documents: DocumentRule?) async throws(FHIRFailure)
         -> (
             sent: [KeptResource], writes: WriteSet, broken: Set<RecordPolicy.Rule>
@@ -152,6 +152,7 @@ final class Commit: Sendable {
                 subscriptions.requestHandshake(for: &writes.resources[number])
             }
         }
+        try await documents?.resolveMarkers(&writes)
         try await LinkResolver(db: db, requestBase: base).resolve(&writes, stored: stored)
         let sent: [KeptResource] = writes.resources
         lazy var pinned: Set<Compare> = Set(given.compares)
@@ -176,7 +177,6 @@ final class Commit: Sendable {
         if writes.changesGuides { try await GuideRule(db: unscreened).admit(&writes) }
         try await LinkRule(db: db).check(&writes, stored: last)
         try await MergeComparison.check(&writes, stored: stored, in: db)
-        try await documents?.resolveMarkers(&writes)
         for resource in sent {
             guard let failure = resource.mistypedLabel else { continue }
             guard db.access.policy.mode != .enforced else { throw resource.located(failure) }

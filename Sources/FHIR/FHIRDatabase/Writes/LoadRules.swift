@@ -72,7 +72,13 @@ package struct LoadRules: Sendable {
     ) throws -> (put: PutRequest, filing: Filing) {
         var resource = try KeptResource(sent, type: type, id: id, method: .put)
         try refuseSpecial(resource)
-        if ContentSurvey(resource.tree).hasMarker { throw DocumentRule.foreignMarker }
+        if ContentSurvey(resource.tree).hasStandIn,
+            DocumentMarker.elements(in: sent).contains(where: {
+                DocumentMarker.standsIn($0, under: links.bases + ["/" + mount])
+            })
+        {
+            throw DocumentRule.foreignMarker
+        }
         try resource.checkWhole(replacing: nil)
         if let failure = resource.mistypedLabel { throw failure }
         var changes = try links.changes(to: resource) { text in

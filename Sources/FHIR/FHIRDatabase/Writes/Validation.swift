@@ -40,7 +40,7 @@ package struct Validation: Sendable {
 
     package init(_ db: Database) { self.db = db }
 
-    package static let validator = ResourceValidator()
+    package static let validator = ResourceValidator(hasWrongHash: HashClaim.isWrong)
 
     package var budget: ValidationBudget {
         db.validationBudget ?? ValidationBudget(limit: db.limits.validationStepsMax)
@@ -66,6 +66,36 @@ package struct Validation: Sendable {
         // These configure the server, so they are checked in every mode.
         for resource in resources { try checkUsable(resource) }
         guard db.settings.validation != .off else { return resources.map { _ in [] } }
+        guard resources.contains(where: \.hasDocuments) else {
+            return try await check(resources, base: base, wantsWarnings: wantsWarnings)
+        }
+        // One resource at a time has its content in memory.
+        var (findings, rest): ([Findings], [Int]) = (resources.map { _ in [] }, [])
+        for (number, resource) in resources.enumerated() {
+            let isResponse: Bool = Self.namesQuestionnaire(.object(resource.tree))
+            var needsContent: Bool = resource.hasDocuments
+            if needsContent, !isResponse, !Self.claimsProfile(.object(resource.tree)) {
+                needsContent = try await rulesNeedContent(of: resource)
+            }
+            guard needsContent else {
+                rest.append(number)
+                continue
+            }
+            findings[number] = try await check(
+                [withContent(resource)], beside: resources, base: base, wantsWarnings: wantsWarnings
+            )[0]
+        }
+        let others: [Findings] = try await check(
+            rest.map { resources[$0] }, beside: resources, base: base, wantsWarnings: wantsWarnings)
+        for (number, issues) in zip(rest, others) { findings[number] = issues }
+        return findings
+    }
+
+    /// - Parameter all: the request's resources, if these are only some.
+    private func check(
+        _ resources: [KeptResource], beside all: [KeptResource]? = nil, base: String,
+        wantsWarnings: Bool
+    ) async throws(FHIRFailure) -> [Findings] {
         let budget = self.budget
         var findings: [Findings] = []
         defer {
@@ -75,16 +105,17 @@ package struct Validation: Sendable {
             }
         }
         for resource in resources {
-            findings.append(
-                Self.validator.validate(
-                    .object(resource.tree), warnings: wantsWarnings,
-                    tolerated: resource.entry == nil, budget: budget
-                ).issues)
+            var issues: Findings = basicIssues(of: resource, Self.validator, wantsWarnings, budget)
+            if issues.contains(where: { $0.location.hasSuffix(".hash") }) {
+                let lenient: ResourceValidator = try await validator(keepingHashesOf: resource)
+                issues = basicIssues(of: resource, lenient, wantsWarnings, budget)
+            }
+            findings.append(issues)
             try reject(resource, findings[findings.count - 1])
         }
         let profiled = resources.indices.filter { Self.claimsProfile(.object(resources[$0].tree)) }
         for (number, issues) in try await impliedIssues(
-            resources, wantsWarnings: wantsWarnings, base: base)
+            resources, beside: all ?? resources, wantsWarnings: wantsWarnings, base: base)
         { findings[number] += issues }
         guard !profiled.isEmpty else { return findings }
         let more = try await db.withView(base: base) { view in
@@ -104,6 +135,16 @@ package struct Validation: Sendable {
         return findings
     }
 
+    private func basicIssues(
+        of resource: KeptResource, _ validator: ResourceValidator, _ wantsWarnings: Bool,
+        _ budget: ValidationBudget
+    ) -> Findings {
+        validator.validate(
+            .object(resource.tree), warnings: wantsWarnings, tolerated: resource.entry == nil,
+            budget: budget
+        ).issues
+    }
+
     /// Checks resources against the profiles that the base requires. No flag of a member relaxes that.
     ///
     /// - Returns: the warnings, by key.
@@ -111,6 +152,20 @@ package struct Validation: Sendable {
         async throws(FHIRFailure) -> [Bytes: Findings]
     {
         let bound: [KeptResource] = resources.filter { !rules.profiles(within: $0.tree).isEmpty }
+        var found: [Bytes: Findings] = try await check(
+            bound.filter { !$0.hasDocuments }, against: rules, base: base)
+        for resource in bound where resource.hasDocuments {
+            found[resource.key] = try await check(
+                [resource], as: withContent(resource).tree, against: rules, base: base
+            )[resource.key]
+        }
+        return found
+    }
+
+    /// - Parameter whole: the only resource, with its content in place.
+    private func check(
+        _ bound: [KeptResource], as whole: JSONObject? = nil, against rules: BaseRules, base: String
+    ) async throws(FHIRFailure) -> [Bytes: Findings] {
         guard !bound.isEmpty else { return [:] }
         let budget: ValidationBudget = self.budget
         let found: [Findings] = try await db.asServer(.writeCheck).withView(base: base) { view in
@@ -123,7 +178,7 @@ package struct Validation: Sendable {
                 {
                     return []
                 }
-                let tree = JSONValue.object(resource.tree)
+                let tree = JSONValue.object(whole ?? resource.tree)
                 // A profile's checks skip the elements that do not fit R4.
                 let basic: Findings =
                     db.settings.validation == .strict
@@ -141,7 +196,7 @@ package struct Validation: Sendable {
     /// By the index of the resource. Without `wantsWarnings`, it checks only QuestionnaireResponses, and a vital sign
     /// outside a transaction.
     private func impliedIssues(
-        _ resources: [KeptResource], wantsWarnings: Bool, base: String
+        _ resources: [KeptResource], beside all: [KeptResource], wantsWarnings: Bool, base: String
     ) async throws(FHIRFailure) -> [(Int, Findings)] {
         let responses = Set(
             resources.indices.filter { Self.namesQuestionnaire(.object(resources[$0].tree)) })
@@ -167,7 +222,7 @@ package struct Validation: Sendable {
                 let budget =
                     db.impliedRulesBudget ?? ValidationBudget(limit: db.limits.validationStepsMax)
                 let validator = try Definitions(db).profileValidator(view)
-                for resource in resources { validator.include(.object(resource.tree)) }
+                for resource in all { validator.include(.object(resource.tree)) }
                 return try checked.map { number -> (Int, Findings) in
                     do {
                         return (

@@ -110,29 +110,6 @@ extension Evaluator {
         }
     }
 
-    /// Refuses a step to `data` that is in the document bucket, unless only its presence matters. It would look empty.
-    @inline(never)
-    static func checkContent(of input: Items, _ steps: Steps, at position: Int)
-        throws(FHIRPathError)
-    {
-        guard case .member("data") = steps[position] else { return }
-        if position + 1 < steps.count, case .call(let next) = steps[position + 1],
-            next.function == .extension
-                || next.arguments.isEmpty && [.exists, .empty, .count].contains(next.function)
-        {
-            return
-        }
-        for item in input {
-            guard let holder = item.node?.json, holder["data"] == nil,
-                let extensions = holder["_data"]?["extension"]?.array,
-                extensions.contains(where: { $0["url"]?.string == "urn:spine:content" })
-            else { continue }
-            throw .evaluation(
-                "a view cannot read data that is in the document bucket; select the attachment's url or the Binary's id"
-            )
-        }
-    }
-
     /// The id in a literal reference to a resource of this server.
     private func key(of reference: String, type: String?) -> String? {
         let base = row?.base ?? ""

@@ -45,7 +45,6 @@ struct Evaluator {
         var items = focus
         var position = 0
         while position < steps.count {
-            if row != nil { try Self.checkContent(of: items, steps, at: position) }
             if !cache.isEmpty, let found = try searchCache(steps, at: &position, items) {
                 items = found
             } else {

@@ -27,6 +27,11 @@ package struct FHIRPathPatch: Sendable {
         }
     }
 
+    /// Whether a path may depend on the value of a Binary's or an Attachment's `data`.
+    package var readsContent: Bool {
+        operations.contains { $0.path.steps.readsContent(isLocation: true) }
+    }
+
     /// Applies all operations in order, or throws at the first that fails.
     package func applied(to resource: JSONValue) throws(PatchError) -> JSONValue {
         let share = PatchLimits.stepsMax / max(1, operations.count)

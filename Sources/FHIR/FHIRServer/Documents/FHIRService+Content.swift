@@ -31,11 +31,7 @@ extension FHIRService {
                 try await db.read(type, id)
             }
         let record: Record = sealed.disclose()
-        let documents = NamedDocument.all(of: record).filter {
-            Hex.encode($0.stored.digest) == digest
-        }
-        // A redacted resource keeps the terms of the attachments that it has lost.
-        guard !documents.isEmpty,
+        guard let document = try NamedDocument.shown(in: record)[digest],
             let element = DocumentMarker.elements(in: try KeptResource.rendered(record)).first(
                 where: { DocumentMarker.digest(in: $0) == digest })
         else {
@@ -49,7 +45,7 @@ extension FHIRService {
         var answer = FHIRAnswer(
             status: 200, body: .object(DocumentMarker.marking(binary, digest: digest)))
         (answer.version, answer.lastModified) = (record.modRevision, record.timestamp)
-        (answer.bytesRead, answer.documents) = (record.value.count, documents)
+        (answer.bytesRead, answer.documents) = (record.value.count, [document])
         return answer
     }
 }

@@ -14,7 +14,8 @@ extension FHIRService {
         try call.allow(only: [])
         return try await db.withAuditedView(for: call.id == nil ? .search : .read) { view in
             guard call.id == nil else {
-                return Self.returning(meta: try call.instance(in: view).rendered["meta"])
+                let resource: JSONValue = try call.instance(in: view).rendered
+                return Self.returning(meta: DocumentMarker.unlinked(resource)["meta"])
             }
             var meta = JSONObject()
             for name in Self.labelNames {
@@ -59,7 +60,8 @@ extension FHIRService {
             guard precondition.isMet(by: record.modRevision) else {
                 throw precondition.failure(type, id)
             }
-            var tree = try KeptResource.rendered(record).object ?? JSONObject()
+            var tree =
+                DocumentMarker.unlinked(try KeptResource.rendered(record)).object ?? JSONObject()
             var meta = tree["meta"]?.object ?? JSONObject()
             for member in given.members {
                 var labels = meta[member.name]?.array ?? []

@@ -11,6 +11,8 @@ struct ResourcePatch: Sendable {
     private let apply: @Sendable (JSONValue) throws -> JSONValue
     /// Otherwise the stored security labels stay, even if it replaces all of `meta`.
     private let mayRemoveLabels: Bool
+    /// Its result may depend on the value of a `data`, and not only on its presence.
+    private let readsContent: Bool
 
     /// In a bundle, a JSON Patch is the data of a Binary.
     init(_ request: FHIRRequest) throws(FHIRFailure) {
@@ -21,8 +23,10 @@ struct ResourcePatch: Sendable {
             } else {
                 json = try request.resource()
             }
+            var pathsReadContent: Bool = false
             if case .json = request.body, json["resourceType"] == "Parameters" {
-                apply = try FHIRPathPatch(json).applied(to:)
+                let patch = try FHIRPathPatch(json)
+                (apply, pathsReadContent) = (patch.applied(to:), patch.readsContent)
             } else if case .json = request.body, json.array == nil {
                 guard json["resourceType"] == "Binary",
                     json["contentType"]?.string?.hasPrefix("application/json-patch+json") == true,
@@ -40,6 +44,7 @@ struct ResourcePatch: Sendable {
             } else {
                 apply = try JSONPatch(json).applied(to:)
             }
+            readsContent = pathsReadContent || json.array?.contains(where: Self.readsData) == true
             mayRemoveLabels =
                 request.namesVersion
                 || (json.array ?? json["parameter"]?.array ?? []).contains(where: Self.removesLabel)
@@ -59,13 +64,23 @@ struct ResourcePatch: Sendable {
             && text(isMove ? "from" : "path").split { !$0.isLetter }.contains("security")
     }
 
-    func applied(to record: Record) throws(FHIRFailure) -> JSONValue {
+    /// Whether an operation of a JSON Patch compares a `data`, or takes it out of its element.
+    private static func readsData(_ operation: JSONValue) -> Bool {
+        let isTest: Bool = operation["op"] == "test"
+        return operation[isTest ? "path" : "from"]?.string?.hasSuffix("/data") == true
+            || isTest && !DocumentMarker.elements(in: operation).isEmpty
+    }
+
+    func applied(to record: Record, in db: Database) async throws(FHIRFailure) -> JSONValue {
         let before = try KeptResource.rendered(record)
+        let documents: [String: NamedDocument] = try NamedDocument.shown(in: record)
+        // A patch that cannot tell gets a unique text in place of each content, and so works while the bucket is away.
+        let contents: [String: JSONValue] =
+            try await readsContent
+            ? db.data(of: documents) : documents.mapValues { _ in .string(randomResourceID()) }
         let after: JSONValue
         do {
-            after =
-                try StoredDocument.areNamed(in: record.terms)
-                ? applied(aroundMarkersOf: before) : apply(before)
+            after = try contents.isEmpty ? apply(before) : applied(to: before, with: contents)
         } catch { throw FHIRFailure(wrapping: error) }
         guard after["resourceType"] == before["resourceType"], after["id"] == before["id"] else {
             throw FHIRFailure(422, .businessRule, "A patch cannot change the resource's type or id")
@@ -77,24 +92,17 @@ struct ResourcePatch: Sendable {
             NestedLabels(of: old).added(to: KeptResource.merging("security", of: old, into: new)))
     }
 
-    /// The patch finds a stand-in in each `data` whose content is in the bucket, so it can replace, move or remove that.
-    private func applied(aroundMarkersOf before: JSONValue) throws -> JSONValue {
-        let prefix: String = randomResourceID()
-        let filled: JSONValue = DocumentMarker.rewriting(before) { element in
-            DocumentMarker.digest(in: element).map {
-                DocumentMarker.filling(element, with: .string(prefix + $0))
-            } ?? element
+    /// Patches the resource with `contents` in place of its markers. Content that remains gets its marker back.
+    private func applied(to before: JSONValue, with contents: [String: JSONValue]) throws
+        -> JSONValue
+    {
+        DocumentMarker.rewriting(try apply(DocumentMarker.filling(before, from: contents))) {
+            element in
+            guard let digest = contents.first(where: { $0.value == element["data"] })?.key,
+                !readsContent || DocumentMarker.isContent(element)
+            else { return element }
+            return DocumentMarker.marking(element, digest: digest)
         }
-        let after: JSONValue = DocumentMarker.rewriting(try apply(filled)) { element in
-            guard let text = element["data"]?.string, text.hasPrefix(prefix) else { return element }
-            return DocumentMarker.marking(element, digest: String(text.dropFirst(prefix.count)))
-        }
-        guard Data(after.serialized()).range(of: Data(prefix.utf8)) == nil else {
-            throw FHIRFailure(
-                422, .notSupported,
-                "A patch can put content that is in the document bucket only into another 'data'")
-        }
-        return after
     }
 }
 
@@ -106,7 +114,7 @@ extension FHIRService {
             let (record, guards) = try await patchTarget(type, request)
             let id = try Self.identity(record.key, type: type, agreesWith: nil)
             let resource = try KeptResource(
-                try patch.applied(to: record), type: type, id: id, method: .patch)
+                try await patch.applied(to: record, in: db), type: type, id: id, method: .patch)
             let committed = try await commit(
                 WriteSet(
                     compares: Precondition.version(record.modRevision).compares(record.key),

@@ -23,9 +23,10 @@ extension FHIRService {
         }
         let budget = Validation(db).budget
         let profiles = call.values("profile").compactMap(\.string)
-        return try await db.withAuditedView(base: call.request.base, for: .read) { view in
-            var issues: [ValidationIssue] = []
-            if mode == "delete" {
+        let base: String = call.request.base
+        if mode == "delete" {
+            return try await db.withAuditedView(base: base, for: .read) { view in
+                var issues: [ValidationIssue] = []
                 let stored = try call.instance(in: view)
                 if settings.checksReferences,
                     let other = try view.referrer(of: stored.record.key)
@@ -37,9 +38,18 @@ extension FHIRService {
                 }
                 return FHIRAnswer(status: 200, body: ValidationResult(issues).operationOutcome)
             }
-            let resource = try sent ?? call.instance(in: view).rendered
+        }
+        let given: JSONValue =
+            if let sent { sent } else {
+                try await db.withAuditedView(base: base, for: .read) {
+                    try call.instance(in: $0).rendered
+                }
+            }
+        let resource: JSONValue = try await db.followingLinks(in: given, base: base)
+        return try await db.withAuditedView(base: base, for: .read) { view in
             if let type = call.type { _ = try KeptResource.checked(resource, type: type) }
-            issues = Validation.validator.validate(resource, budget: budget).issues.map(\.enforced)
+            var issues = Validation.validator.validate(resource, budget: budget).issues.map(
+                \.enforced)
             if resource["resourceType"] == "SearchParameter",
                 let problem = Parameter.problem(withDefinition: resource)
             {

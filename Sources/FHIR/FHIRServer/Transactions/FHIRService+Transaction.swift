@@ -230,7 +230,7 @@ extension FHIRService {
             let patch = try ResourcePatch(request)
             let (record, guards) = try await patchTarget(type, request)
             step.id = try Self.identity(record.key, type: type, agreesWith: nil)
-            step.action = .put(try patch.applied(to: record))
+            step.action = .put(try await patch.applied(to: record, in: db))
             (step.compares, step.guards) = (
                 Precondition.version(record.modRevision).compares(record.key), guards
             )

@@ -38,21 +38,16 @@ extension FHIRService {
             )
         }
         var resource: JSONValue = named[0].value
+        let base: String = call.request.base
         if let reference = try call.text("subjectReference") {
-            resource = try await withContent(library(at: reference, base: call.request.base))
+            resource = try await db.followingLinks(
+                in: library(at: reference, base: base), base: base)
         } else if let canonical = try call.text("subjectCanonical") {
-            resource = try await withContent(library(canonical: canonical, base: call.request.base))
+            resource = try await db.followingLinks(
+                in: library(canonical: canonical, base: base), base: base)
         }
         return try ViewSubject(
             resource["resourceType"] == "Library" ? try Self.view(in: resource) : resource)
-    }
-
-    /// Fetches the content that a Library, which the caller has read, has in the document bucket.
-    private func withContent(_ library: JSONValue) async throws(FHIRFailure) -> JSONValue {
-        // A resource other than a Binary is small enough for `begin` to give all of it.
-        var text: DocumentText = try await db.withDocuments(library.serialized())
-        let whole: Bytes = try await text.begin(db)
-        do { return try JSONParser.parse(whole) } catch { throw FHIRFailure(wrapping: error) }
     }
 
     private func library(at reference: String, base: String) async throws(FHIRFailure) -> JSONValue

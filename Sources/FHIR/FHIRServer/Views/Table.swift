@@ -39,6 +39,7 @@ struct Table: Sendable {
     }
 
     var needsLines: Bool { offset >= lines.count }
+    var unreadLines: Bytes { Bytes(lines.dropFirst(offset)) }
     var isFull: Bool { writer.rowCount >= limit }
 
     /// Sets `now()`, so that every download of one export has the same rows.

@@ -1,5 +1,6 @@
 import FHIRDatabase
 import FHIRPath
+import FHIRSearch
 import JSON
 import Primitives
 import Synchronization
@@ -13,6 +14,8 @@ actor TableDownload {
     /// The steps before the status is sent, unless `Table.sliceBytes` have been read or written by then.
     private static let firstStepsMax = 64
 
+    private static let marker: Bytes = Bytes(DocumentMarker.url.utf8)
+
     private let request: FHIRRequest
     private let service: FHIRService
     private let export: TemporaryExport?
@@ -20,6 +23,8 @@ actor TableDownload {
     private var file: ExportFile?
     private var unsent: Bytes
     private var isFinished = false
+    /// The table's lines have markers in place of content that is in the bucket.
+    private var hasMarkers: Bool
     /// Thrown once its OperationOutcome has been sent.
     private var failure: FHIRFailure?
 
@@ -35,6 +40,7 @@ actor TableDownload {
         self.table = table
         self.file = file
         unsent = table.writer.start
+        hasMarkers = table.lines[...].contains(run: Self.marker)
     }
 
     /// The first rows are produced now, while a failure can still have its status.
@@ -86,7 +92,13 @@ actor TableDownload {
         if table.needsLines, !table.isFull, var open = file, !open.isFinished {
             table.lines = try await service.nextChunk(of: &open)
             file = open
+            hasMarkers = table.lines[...].contains(run: Self.marker)
+            if hasMarkers {
+                table.lines = try await service.db.withDocuments(table.lines, keepsMarkers: true)
+                    .whole(service.db)
+            }
         }
+        if hasMarkers, table.view.readsContent { try await fetchContent() }
         var rest: UInt64 = 0
         if !table.needsLines, !table.isFull {
             var slice = try await Self.evaluate(table)
@@ -96,6 +108,10 @@ actor TableDownload {
                 try await patients.lookUp(missing, base: table.base, in: service)
                 table.patients = patients
                 slice = try await Self.evaluate(table)
+            }
+            // A column has a whole Attachment, so the slice is evaluated again.
+            if hasMarkers, slice.text[...].contains(run: Self.marker) {
+                return try await fetchContent()
             }
             (table, rest) = (slice.table, slice.rest)
             unsent += slice.text
@@ -107,6 +123,17 @@ actor TableDownload {
         } else if rest > 0 {
             try await Task.sleep(for: .nanoseconds(rest))
         }
+    }
+
+    private func fetchContent() async throws {
+        guard file != nil else {
+            throw FHIRFailure(
+                422, .required,
+                "The view needs 'data', and a resource of the request has \(DocumentMarker.url) in its place. Send what a read returns"
+            )
+        }
+        table.lines = try await service.db.withDocuments(table.unreadLines).whole(service.db)
+        hasMarkers = false
     }
 
     /// Runs at a low priority.

@@ -1,0 +1,67 @@
+/// Tells from an expression's form whether it needs the content of a Binary or an Attachment, which a record may keep in
+/// the document bucket.
+extension Steps {
+    /// - Parameter isLocation: the result is only located, as by a patch, and its value is not used.
+    /// - Parameter byName: leaves out `children()` and `descendants()`, which may reach any element.
+    func readsContent(isLocation: Bool = false, byName: Bool = false) -> Bool {
+        indices.contains { position in
+            switch self[position] {
+            case .member("data"): readsData(at: position, isLocation: isLocation)
+            case .subscripted(let steps), .binary(_, let steps), .cached(_, let steps):
+                steps.readsContent(byName: byName)
+            case .call(let call):
+                !byName && (call.function == .children || call.function == .descendants)
+                    || call.arguments.contains { $0.readsContent(byName: byName) }
+            default: false
+            }
+        }
+    }
+
+    private func readsData(at position: Int, isLocation: Bool) -> Bool {
+        // In these two, `data` is an element with parts.
+        if position > 0, case .member(let parent) = self[position - 1],
+            parent == "provision" || parent == "trigger"
+        {
+            return false
+        }
+        guard position + 1 < count else { return !isLocation }
+        switch self[position + 1] {
+        case .member(let name): return name == "value" || name == "extension"
+        case .call(let next):
+            return next.function != .extension
+                && !(next.arguments.isEmpty && [.exists, .empty, .count].contains(next.function))
+        default: return true
+        }
+    }
+}
+
+extension ViewDefinition {
+    /// Whether a path may depend on the value of a Binary's or an Attachment's `data`.
+    package var readsContent: Bool {
+        conditions.contains { $0.steps.readsContent() } || root.readsContent
+    }
+}
+
+extension ViewDefinition.Selection {
+    fileprivate var readsContent: Bool {
+        var paths: [ViewDefinition.Path] = columns.map(\.path)
+        if case .forEach(let path, _) = iteration { paths.append(path) }
+        if case .repeating(let repeated) = iteration { paths += repeated }
+        return paths.contains { $0.steps.readsContent() }
+            || (selections + union).contains(where: \.readsContent)
+    }
+}
+
+extension FHIRPathExpression {
+    /// Whether it uses the value of an element `data` that it names.
+    package var namesContent: Bool { steps.readsContent(byName: true) }
+
+    /// Throws if the expression would take the marker of a Binary's content for the content.
+    package func checkContentIsPresent(at node: FHIRNode) throws(FHIRPathError) {
+        guard let binary = node.enclosingResource, binary.type.name == "Binary",
+            binary.json["data"] == nil, binary.json["_data"] != nil,
+            node.property?.element.name == "data" || steps.readsContent()
+        else { return }
+        throw .evaluation("it needs Binary.data, which is absent or too large to fetch")
+    }
+}
