@@ -3,9 +3,12 @@
 from contextlib import contextmanager
 
 import pytest
+from FHIR import documents_test as documents
 from FHIR.packages import require_packages
+from Harness.calls import eventually
 from Harness.checks import check
 from Harness.cluster import BASES
+from lib import fhir
 from lib.cluster import HOST
 
 pytestmark = pytest.mark.online
@@ -13,6 +16,7 @@ pytestmark = pytest.mark.online
 REQUIREMENTS = ("fhirclient==4.4.0", "fhirpy==2.3.1")
 SECONDS = 60
 MRN = "urn:example:mrn"
+minio = documents.minio
 PLACEHOLDER = "urn:uuid:0e5a7c1e-3f0b-4a47-9a0c-6f1f0d2b8a11"
 
 
@@ -181,3 +185,27 @@ def test_fhirpy_works_unchanged(cluster):
         seven().save()
         with raises(MultipleResourcesFound):
             numbered.get_or_create(seven())
+
+
+def test_fhirclient_keeps_content_that_is_in_the_bucket(minio, clusters, monkeypatch):
+    """Its models drop `_data`, and so the marker."""
+    monkeypatch.syspath_prepend(require_packages(*REQUIREMENTS))
+    monkeypatch.setenv("no_proxy", HOST)
+    from fhirclient.models.binary import Binary
+    from fhirclient.models.documentreference import DocumentReference
+    from fhirclient.server import FHIRServer
+
+    made = clusters.serving(nodes=1)
+    documents.give_bucket(made, minio, "live")
+    plain, server, data = fhir.Server(made.nodes[0].fhir), FHIRServer(None, made.nodes[0].fhir), documents.content(300_000)
+    letter = documents.letter("l", data, data[1:])
+    documents.attachments(letter)[1]["url"] = "https://example.org/own"
+    binary = {"resourceType": "Binary", "id": "l", "contentType": documents.PDF, "data": documents.encoded(data)}
+    for model, sent, change in ((DocumentReference, letter, {"docStatus": "final"}), (Binary, binary, {"language": "cy"})):
+        path = f"{model.resource_type}/l"
+        assert plain.put(path, sent).status == 201
+        (found,) = eventually("the search", lambda model=model: model.where({"_id": "l"}).perform_resources(server))
+        assert '"data"' not in str(found.as_json()).replace("'", '"')
+        found.update_with_json(found.as_json() | change)
+        found.update()
+        assert documents.read(plain, path) == sent | change

@@ -139,7 +139,8 @@ def test_raw_content_and_its_ranges_come_back(site, minio, route):
     for size in (0, THRESHOLD, THRESHOLD + 1, MIB, PART, 2 * PART + 7):
         data, before = content(size), objects(minio)
         with check(f"{size} bytes"):
-            assert upload(server, f"r{size}", in_chunks(data) if size in (THRESHOLD, PART) else data).status == 201
+            digest = {"Repr-Digest": f"sha-256=:{encoded(hashlib.sha256(data).digest())}:"}
+            assert upload(server, f"r{size}", in_chunks(data) if size in (THRESHOLD, PART) else data, **digest).status == 201
             assert len(objects(minio) - before) == (0 if size <= THRESHOLD else -(-size // PART))
             whole = download(server, f"r{size}")
             assert (whole.status, whole.body == data, whole.headers["content-type"]) == (200, True, PDF)
@@ -198,6 +199,7 @@ def test_a_read_is_whole_and_a_page_has_links(site, route):
             response = server.put(f"DocumentReference/{name}", listed | {"id": name})
             assert response.status == (200 if name == "l" else 422), response
         assert MARKER in diagnostics(422, server.post("DocumentReference", listed))
+        assert server.get(own["extension"][0]["valueUrl"]).body == large
         assert read(server, "DocumentReference/l") == sent
     with check("a patch keeps, replaces, moves and removes content"):
         def patch(*operations):
@@ -207,15 +209,17 @@ def test_a_read_is_whole_and_a_page_has_links(site, route):
         expect(200, server.post("DocumentReference/l/$meta-add", {
             "resourceType": "Parameters", "parameter": [{"name": "meta", "valueMeta": {"tag": [{"code": "t"}]}}]}))
         assert attachments(read(server, "DocumentReference/l")) == attachments(sent)
-        expect(422, patch({"op": "copy", "from": "/content/0/attachment/data", "path": "/description"}))
-        expect(200, patch({"op": "copy", "from": "/content/0", "path": "/content/1"},
+        expect(200, patch({"op": "test", "path": "/content/0/attachment/data", "value": encoded(large)},
+                          {"op": "copy", "from": "/content/0", "path": "/content/1"},
                           {"op": "replace", "path": "/content/0/attachment/data", "value": encoded(other)},
                           {"op": "replace", "path": "/content/0/attachment/size", "value": len(other)},
                           *[{"op": "remove", "path": "/content/2"}] * 2))
         assert read(server, "DocumentReference/l")["content"] == letter("l", other, large)["content"]
     with check("an old version keeps its content until the resource is expunged"):
         expect(200, server.put("DocumentReference/l", letter("l", small)))
-        expect(422, server.put("DocumentReference/l", listed))
+        expect(200, server.put("DocumentReference/l", listed))
+        assert attachments(read(server, "DocumentReference/l")) == attachments(sent)
+        expect(200, server.put("DocumentReference/l", letter("l", small)))
         assert server.get(linked["url"]).body == large
         expect(404, server.get(f"DocumentReference/l/$content?sha256={hashlib.sha256(large).hexdigest()}"))
         expect(400, server.get("DocumentReference/l/$content"))
@@ -245,6 +249,10 @@ def test_a_refused_or_broken_upload_stores_nothing(site, minio, route):
         assert "in parts" in diagnostics(400, upload(server, "never", content(size), **{"Content-Range": f"bytes 0-{size - 1}/{MIB}"}))
     assert "base64" in diagnostics(400, server.put("Binary/never", in_chunks(
         b'{"resourceType":"Binary","id":"never","data":"' + b"AAAA" * MIB + b'AA*A"}')))
+    digest = f"sha-512=:{encoded(hashlib.sha512(content(PART + 1)).digest())}:"
+    for body in (content(10), in_chunks(content(PART + 1, seed=1))):
+        assert "Content-Digest" in diagnostics(400, upload(server, "never", body, **{"Content-Digest": digest}))
+    eventually("the deletion of the refused parts", lambda: objects(minio) == before)
     for length, status in ((2 * PART, None), (5 << 30, b"413")):
         with socket.create_connection((server.host, server.port), 60) as connection:
             connection.sendall(f"PUT {server.path}/Binary/never HTTP/1.1\r\nHost: localhost\r\nContent-Type: {PDF}\r\n"
@@ -408,15 +416,15 @@ def test_a_binary_keeps_the_label_of_its_letter(clusters, spinectl, folder):
 
 
 @pytest.mark.parametrize("route", ["direct", "partitioned"])
-def test_a_view_may_be_in_the_bucket_and_never_shows_content_as_empty(site, route):
+def test_a_view_may_be_in_the_bucket_and_sees_content(site, route):
     server = reach(site, route)
     expect(201, server.put("DocumentReference/viewed", letter("viewed", content(9 * KIB))))
 
     def view(path):
         return views.view("DocumentReference", views.columns(id="id", value=f"content.attachment.{path}"), where=[{"path": "id = 'viewed'"}])
 
-    for path in ("data", "data.length()", "where(data.hasValue()).size"):
-        views.refuses(views.run(server, view(path)), 422, "document bucket")
+    for path, value in (("data", encoded(content(9 * KIB))), ("data.length()", 12 * KIB), ("where(data.hasValue()).size", 9 * KIB), ("url", None)):
+        assert views.rows(views.run(server, view(path))) == [{"id": "viewed", "value": value}]
     text = json.dumps(view("data.exists()")).encode() + b" " * THRESHOLD
     expect(201, server.put("Library/long", {
         "resourceType": "Library", "id": "long", "url": "urn:long", "status": "active", "type": {"text": "view"},
@@ -463,6 +471,10 @@ def test_an_export_has_the_content_and_can_be_imported(site, spinectl, folder):
     # As .NET writes JSON, and with the type last.
     binary = {"data": encoded(data), "id": "huge", "contentType": PDF, "meta": {"tag": [{"code": "t"}]}, "resourceType": "Binary"}
     assert expect(201, source.put("Binary/huge", json.dumps(binary).replace("+", "\\u002B").encode()))["_data"] == marker(data)
+    with check("a patch that would examine content that no request could hold is refused"):
+        assert upload(source, "vast", bytes(33 * MIB)).status == 201
+        assert "examine" in diagnostics(422, source.request("PATCH", "Binary/vast", [{"op": "test", "path": "/data", "value": "AAAA"}], PATCH))
+        assert source.request("DELETE", "Binary/vast").status == 204
     expect(201, source.put("DocumentReference/out", letter("out", content(9 * KIB))))
     round_trip(spinectl, folder, url(node, PARTITIONED), url(node, FAR), "Binary,DocumentReference")
     assert read(target, "Binary/huge") == binary and read(target, "DocumentReference/out") == letter("out", content(9 * KIB))
