@@ -121,11 +121,6 @@ extension SearchView {
         }
     }
 
-    /// The content that a deletion has removed; nil if it is missing or hidden.
-    package func resource(deletedBy version: RecordVersion) throws -> Resource? {
-        try content(of: version).flatMap { try shows($0, isLatest: false) ? screened($0) : nil }
-    }
-
     func content(of version: RecordVersion) throws -> Resource? {
         try charge(SearchLimits.resourceWork)
         var put: RecordVersion? = version

@@ -21,6 +21,9 @@ package struct ChangeSelection: Sendable {
     package var patients: Set<String> = []
     /// The types whose whole selection is compared, because a write to any resource can change it.
     package var comparesAll: [String] = []
+    /// The types whose erasures are reported although the policy may have withheld the resource, if the scopes cover the
+    /// whole type. The searches must not reveal whose it was.
+    var namesErased: Set<String> = []
 
     package init(types: [String], searches: @escaping Searches) {
         (self.types, self.searches) = (types, searches)
@@ -73,8 +76,11 @@ final class ChangeJudge {
 
     /// Whether the caller may have a copy of an erased resource, by what remains of one of its versions.
     func mayHaveSelected(_ remains: Resource) throws -> Bool {
-        try view.showsErased(remains)
-            && searches(of: remains.key.type, isErased: true).contains {
+        let type: String = remains.key.type
+        return try
+            (selection.namesErased.contains(type) && !view.isConfined(type)
+            || view.showsErased(remains))
+            && searches(of: type, isErased: true).contains {
                 try $0.wouldMatch(remains)
             }
     }

@@ -7,8 +7,6 @@ import RecordStore
 /// view of its own, so a slow client holds no snapshot of the store.
 struct ExportCursor: Sendable {
     enum Source: Sendable {
-        /// The changes between `_since` and the job's revision.
-        case changes(from: VersionPosition)
         case records(Walk)
         /// The patients that are still to be read.
         case patients(ArraySlice<String>)
@@ -63,7 +61,6 @@ struct ExportCursor: Sendable {
     }
 
     private var directSource: Source {
-        if let first = selection.job.firstRevision { return .changes(from: .first(of: first)) }
         if selection.patients != nil {
             return file == "Patient" ? .patients(selection.ownPatients[...]) : .index(after: nil)
         }
@@ -95,7 +92,6 @@ struct ExportCursor: Sendable {
         let chunk = try ExportChunk(
             selection, file: file, view, workMax: workMax, bytesMax: bytesMax, note: note)
         switch source {
-        case .changes(let start): source = try readChanges(from: start, view, chunk)
         case .records(let walk): source = try readRecords(walk, view, chunk)
         case .patients(let ids): source = try readPatients(ids, view, chunk)
         case .index(let after): source = try readIndex(after: after, view, chunk)
@@ -103,26 +99,6 @@ struct ExportCursor: Sendable {
         case .finished: break
         }
         return chunk.bytes
-    }
-
-    private func readChanges(from start: VersionPosition, _ view: SearchView, _ chunk: ExportChunk)
-        throws -> Source
-    {
-        let end = VersionPosition.first(of: view.cut.lastRevision.next)
-        let log = try view.reader.changeLog(in: min(start, end)..<end, descending: false)
-        let prefix = prefix
-        while let change = try log.next() {
-            if file == ExportSelection.deletions {
-                try chunk.addIfDeleted(change)
-            } else if change.key.starts(with: prefix),
-                let resource = try view.resource(change.key, at: view.revision),
-                resource.position == change.position, selection.isRecent(resource.record.timestamp)
-            {
-                try chunk.add(resource)
-            }
-            if chunk.isFullAfterRow() { return .changes(from: change.position.successor) }
-        }
-        return .finished
     }
 
     private func readRecords(_ start: Walk, _ view: SearchView, _ chunk: ExportChunk) throws
@@ -136,14 +112,7 @@ struct ExportCursor: Sendable {
                 guard !walk.written.contains(key), let resource = try view.resource(key) else {
                     continue
                 }
-                // The resource may be in another partition, whose revisions cannot be compared.
-                let isChanged: Bool =
-                    view.traits.hasOrderedRevisions
-                    ? resource.record.modRevision >= selection.job.firstRevision ?? .none
-                    : selection.isRecent(resource.record.timestamp)
-                if isChanged,
-                    try records.isLinked(resource, to: id, among: all)
-                {
+                if try records.isLinked(resource, to: id, among: all) {
                     walk.written.insert(key)
                     try chunk.addMember(resource)
                 }

@@ -22,9 +22,7 @@ package struct ExportFile: Sendable {
         partitions = Range(db.layout.all)
         if db.hasWholeViews {
             call.job = job
-        } else if RecordTypes.isLinked(file),
-            job.group != nil || job.items.contains(where: { $0.name == "patient" })
-        {
+        } else if RecordTypes.isLinked(file), job.listsPatients {
             written = []
         }
         guard let after else { return }
@@ -35,7 +33,7 @@ package struct ExportFile: Sendable {
         let parts = (text ?? Self.place(ofEarlier: after, db)).split(
             separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 2, let first = Int(parts[0]), partitions.contains(first) else {
-            throw FHIRFailure(.invalidRequest, .value, "_after is not a checkpoint of this file")
+            throw ExportJob.badCheckpoint
         }
         (partitions, call.checkpoint) = (
             first..<partitions.upperBound, parts[1].isEmpty ? nil : String(parts[1])
@@ -48,6 +46,7 @@ package struct ExportFile: Sendable {
         db.audit?.note(patients: reply.patients, resources: reply.keys)
         db.audit?.noteExported(reply.keys, lines: reply.lines, omission: reply.omission)
         (call.place, call.cursor, call.checkpoint) = (reply.place, reply.cursor, nil)
+        call.increment = reply.place == nil ? nil : reply.increment
         if reply.place == nil { partitions.removeFirst() }
         guard written != nil else {
             let within: String? = reply.place == nil ? "" : reply.checkpoint

@@ -1,3 +1,4 @@
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
@@ -33,12 +34,27 @@ package struct ExportJob: Sendable {
     var isAtMoment = false
     /// A Group's members count only within their periods. Checkpoints count patients, so a job that was stored without it stays so.
     var usesPeriods = false
+    /// With `_since`: the patients' records are too large to compare their shared resources in both states.
+    var isCoarse = false
+    /// With `_since`: each type's file also has its removals, for a view.
+    package var listsRemovals = false
     /// The views of `$sql-export`, in the first partition's copy.
     package var views: JSONValue?
 
     package var key: Bytes { Self.keyPrefix + id.utf8 }
 
     var feedsViews: Bool { request.hasPrefix(base + "/$sql-") }
+
+    var listsPatients: Bool { group != nil || items.contains { $0.name == "patient" } }
+
+    /// Whether the file has all selected resources in spite of `_since`.
+    func sendsWhole(_ file: String) -> Bool {
+        isCoarse && RecordTypes.shared.contains(file) && !RecordTypes.attachments.contains(file)
+            && listsPatients
+    }
+
+    /// Whether the file comes from an `ExportIncrement`, and not from an `ExportCursor`.
+    func readsChanges(for file: String) -> Bool { firstRevision != nil && !sendsWhole(file) }
 
     var encoded: Bytes {
         var object = JSONObject([
@@ -51,6 +67,8 @@ package struct ExportJob: Sendable {
         if !linked.isEmpty { object["linked"] = .array(linked.map { .string($0) }) }
         if isAtMoment { object["moment"] = true }
         if usesPeriods { object["periods"] = true }
+        if isCoarse { object["coarse"] = true }
+        if listsRemovals { object["removals"] = true }
         if let views { object["views"] = views }
         if let owner { object["owner"] = .string(owner) }
         if let group { object["group"] = .string(group) }
@@ -79,6 +97,11 @@ package struct ExportJob: Sendable {
         }
     }
 
+    static func lostPast(_ cause: String, _ code: FHIRFailure.IssueCode = .notFound) -> FHIRFailure
+    {
+        FHIRFailure(.noLongerKept, code, "_since: \(cause). Export without _since")
+    }
+
     package static var unknown: FHIRFailure {
         FHIRFailure(
             .missing, .notFound, "No such export. It may have been cancelled, or have expired")
@@ -103,6 +126,7 @@ extension ExportJob {
                 EntityTag.version($0.string ?? "")
             }, linked: (json["linked"]?.array ?? []).compactMap(\.string),
             isAtMoment: json["moment"] == true, usesPeriods: json["periods"] == true,
+            isCoarse: json["coarse"] == true, listsRemovals: json["removals"] == true,
             views: json["views"])
     }
 }

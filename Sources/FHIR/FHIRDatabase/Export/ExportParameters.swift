@@ -63,10 +63,29 @@ package struct ExportParameters: Sendable {
         }
     }
 
-    /// nil if whole resources are exported.
-    func subset(of type: String) -> Subset? {
-        guard !elements.isEmpty else { return nil }
-        return .elements(elements.filter { $0.type == nil || $0.type == type }.map(\.name))
+    /// The resource with the elements that are exported.
+    func subset(_ whole: JSONValue, of type: String) -> JSONValue {
+        guard !elements.isEmpty else { return whole }
+        return Schema.r4.subset(
+            whole, .elements(elements.filter { $0.type == nil || $0.type == type }.map(\.name)))
+    }
+
+    /// A resource of the type passes `_typeFilter` if it matches one of these.
+    ///
+    /// - Parameter skipsUnknown: a query with an unknown parameter matches nothing.
+    func searches(of type: String, in view: SearchView, skipsUnknown: Bool = false) throws
+        -> [Search]
+    {
+        try (filters[type] ?? [[]]).compactMap { query -> Search? in
+            var search = Search(view, types: [type])
+            for item in query where try !search.addFilter(item.name, item.value) {
+                if skipsUnknown { return nil }
+                throw FHIRFailure(
+                    .invalidRequest, .notSupported,
+                    "_typeFilter: '\(item.name)' is not a search parameter of \(type)")
+            }
+            return search
+        }
     }
 
     private mutating func addFilters(_ value: String) throws(FHIRFailure) {

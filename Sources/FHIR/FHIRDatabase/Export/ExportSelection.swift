@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRSearch
 import Primitives
+import RecordModel
 
 /// The resources that an export contains.
 package struct ExportSelection: Sendable {
@@ -39,19 +40,33 @@ package struct ExportSelection: Sendable {
             "patient: Patient/\(outsider) is not an active member of the Group")
     }
 
-    /// Whether a version passes `_since`. A late revision may not, although it follows the job's `firstRevision`.
-    func isRecent(_ time: HybridTimestamp) -> Bool { time.microseconds >= parameters.since ?? 0 }
-
-    /// Checks the listed patients and the queries of `_typeFilter`.
+    /// Checks the Group, the listed patients and the queries of `_typeFilter`.
     package func validate(in view: SearchView) throws {
         for id in ownPatients
-        where try parameters.patients?.contains(id) == true
-            && !view.patientRecords.isBareNumber(id)
-            && view.unscreened({ try view.resource(KeptResource.key("Patient", id)) }) == nil
+        where try parameters.patients?.contains(id) == true && !view.patientRecords.isBareNumber(id)
         {
+            let key: Bytes = KeptResource.key("Patient", id)
+            if try view.unscreened({ try view.resource(key) }) != nil { continue }
+            // A follower has yet to learn of the deletion.
+            if parameters.since != nil, try view.lastVersion(of: key).map(view.shows) == true {
+                continue
+            }
             throw FHIRFailure(.invalidRequest, .notFound, "patient: Patient/\(id) does not exist")
         }
-        for type in parameters.filters.keys.sorted() { _ = try filterTest(type, in: view) }
+        if let since = parameters.since, let key = job.group.map({ KeptResource.key("Group", $0) })
+        {
+            var version: RecordVersion? = try view.lastVersion(of: key)
+            while let found = version, found.timestamp.microseconds >= since {
+                guard !found.isExpunge else {
+                    throw ExportJob.lostPast("the Group's earlier members have been expunged")
+                }
+                version = try view.lastVersion(
+                    of: key, before: found.content?.createRevision ?? found.modRevision)
+            }
+        }
+        for type in parameters.filters.keys.sorted() {
+            _ = try parameters.searches(of: type, in: view)
+        }
     }
 
     /// Whether the file starts with the resources that are found by walking each patient's record. The rest of it has those
@@ -59,43 +74,17 @@ package struct ExportSelection: Sendable {
     func walksRecords(for file: String) -> Bool { patients != nil && RecordTypes.isLinked(file) }
 
     /// The resources of a type that are not found by that walk; nil if there are none.
-    package func members(_ type: String, in view: SearchView, isDeleted: Bool = false)
-        -> [Criterion]?
-    {
+    package func members(_ type: String, in view: SearchView) -> [Criterion]? {
         guard !job.isSystemLevel else { return [] }
-        // Nothing tells any more whether a record referred to it.
-        if isDeleted, patients == nil, RecordTypes.shared.contains(type) { return [] }
-        let extent: PatientRecords.Extent = patients == nil ? .whole : isDeleted ? .filed : .direct
-        return view.patientRecords.criterion(extent, patients, of: type).map { [$0] }
+        return view.patientRecords.criterion(patients == nil ? .whole : .direct, patients, of: type)
+            .map { [$0] }
     }
 
-    func membershipTest(_ type: String, in view: SearchView, isDeleted: Bool) -> (Resource) throws
-        -> Bool
-    {
-        guard let criteria = members(type, in: view, isDeleted: isDeleted) else {
-            return { _ in false }
-        }
-        var search = Search(view, types: [type])
-        search.narrow { _ in criteria.first }
-        return search.wouldMatch
-    }
-
-    /// Whether a resource of the type passes `_typeFilter`.
-    func filterTest(_ type: String, in view: SearchView) throws -> (Resource) throws -> Bool {
-        var searches: [Search] = []
-        for query in parameters.filters[type] ?? [] {
-            var search = Search(view, types: [type])
-            for item in query {
-                guard try search.addFilter(item.name, item.value) else {
-                    throw FHIRFailure(
-                        .invalidRequest, .notSupported,
-                        "_typeFilter: '\(item.name)' is not a search parameter of \(type)")
-                }
-            }
-            searches.append(search)
-        }
-        return { [searches] resource in
-            try searches.isEmpty || searches.contains { try $0.wouldMatch(resource) }
-        }
+    /// The same as a search.
+    func membership(of type: String, in view: SearchView) -> Search {
+        let criteria: [Criterion]? = members(type, in: view)
+        var search = Search(view, types: criteria == nil ? [] : [type])
+        search.narrow { _ in criteria?.first }
+        return search
     }
 }

@@ -48,9 +48,14 @@ struct ExportStore: Sendable {
             )
         }
         var job = selection.job
-        for file in types + (since == nil ? [] : [ExportSelection.deletions])
-        where !draft.files.contains(file) {
+        let unlisted: [String] = types.filter { !draft.files.contains($0) }
+        for file in unlisted where !job.readsChanges(for: file) {
             if try await mayHaveLines(file, selection) { job.files.append(file) }
+        }
+        if since != nil {
+            let all: [String] = selection.parameters.types.filter(searchable.contains)
+            let changed: Set<String> = try await changedFiles(of: job, types: all, populated: types)
+            job.files = Array(changed.union(job.files))
         }
         job.files.sort()
         _ = try await partition.execute(
@@ -88,9 +93,7 @@ struct ExportStore: Sendable {
         // Otherwise overlapping exports could keep expired history for ever.
         let floor = try reader.historyFloor(withoutHold: exportHoldName)
         guard floor <= .initial || first > floor.next else {
-            throw FHIRFailure(
-                .noLongerKept, .notFound,
-                "_since: the changes since that time are no longer retained. Export without _since")
+            throw ExportJob.lostPast("the changes since that time are no longer retained")
         }
         return first
     }
@@ -126,6 +129,23 @@ struct ExportStore: Sendable {
                 retryAfterSeconds: 60)
         }
         return expired
+    }
+
+    /// The files of an export with `_since` that may have lines.
+    private func changedFiles(of job: ExportJob, types: [String], populated: [String]) async throws
+        -> Set<String>
+    {
+        var increment = try await ExportIncrement(job, types: types, in: partition, from: nil)
+        try await increment.check()
+        var files: Set<String> = []
+        for _ in 0..<Self.exportProbeChunks where !increment.isFinished {
+            let changes: [ChangeReader.Change] = try await increment.read()
+            files.formUnion(changes.compactMap(increment.file))
+        }
+        if !increment.isFinished {
+            files.formUnion(job.feedsViews ? types : populated + [ExportSelection.deletions])
+        }
+        return files.filter(job.readsChanges)
     }
 
     private func mayHaveLines(_ file: String, _ selection: ExportSelection) async throws -> Bool {

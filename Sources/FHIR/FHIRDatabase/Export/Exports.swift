@@ -8,23 +8,29 @@ import RecordModel
 package struct Exports: Sendable {
     static let chunkBytesMax = 1 << 20
 
+    private static let coarseWarning: String =
+        "The records are too large to compare their shared resources. One that was not itself written, such as the Binary of a refiled letter, may be missing from the files"
+
     package let db: Database
 
     package init(_ db: Database) { self.db = db }
 
-    /// Stores a copy of a new job in each partition. The first gets its copy last, with the files of all.
+    /// Stores a copy of a new job in each partition.
     ///
     /// - Parameter request: the kick-off URL.
     /// - Returns: also a warning for the client.
     package func start(
         request: String, base: String, isSystemLevel: Bool, group: String?, items: [QueryItem],
-        views: JSONValue? = nil
+        views: JSONValue? = nil, listsRemovals: Bool = false
     ) async throws -> (id: String, warning: String?) {
         let parameters = try ExportParameters(
             items, isSystemLevel: isSystemLevel, zone: db.settings.zone)
         let listed = parameters.patients
         var rest = items
         _ = try db.access.searchableTypes(try Searcher.takeTypes(from: &rest))
+        guard !listsRemovals || db.clusterLevel >= .six else {
+            throw FHIRFailure(.invalidRequest, .notSupported, "removals needs cluster level 6")
+        }
         try await db.refuseUndoneTimes(in: items)
         let (id, all) = (randomResourceID(), db.layout.all)
         let (revisions, time) = try await cut(for: id)
@@ -35,29 +41,30 @@ package struct Exports: Sendable {
             owner: db.access.grant.isUnrestricted ? nil : db.access.owner)
         if db.readsAtMoments { (job.revisions, job.isAtMoment) = (revisions, true) }
         job.usesPeriods = group != nil
-        var (members, merged): (GroupMembers?, String?) = (nil, nil)
+        job.listsRemovals = listsRemovals
+        var members: GroupMembers?
         if listed != nil || group != nil {
-            (members, job.linked, merged) = try await db.withView(base: base) { view in
+            (members, job.linked) = try await db.withView(base: base) { view in
                 let members = try db.members(ofGroup: group, at: Int64(clamping: time), in: view)
                 let named = listed ?? members?.patients ?? []
                 return try (
-                    members, view.patientRecords.linked(to: named).subtracting(named).sorted(),
-                    parameters.since.flatMap {
-                        try view.patientRecords.mergeWarning(for: named, since: $0)
-                    }
+                    members, view.patientRecords.linked(to: named).subtracting(named).sorted()
                 )
             }
         }
         do {
-            let others = try await db.call(StartExportCall(job: job), inEach: all.dropFirst())
-                .values
-            job.files = Set(others.flatMap(\.files)).sorted()
-            job.views = views
-            let first = try await db.call(StartExportCall(job: job), in: PartitionLayout.first)
+            var stored: StartExportCall.Reply
+            do { stored = try await store(job, views: views) } catch {
+                guard error.kind == .noLongerKept, error.code == .tooCostly, !isSystemLevel,
+                    !listsRemovals, parameters.types.contains(where: RecordTypes.isLinked)
+                else { throw error }
+                job.isCoarse = true
+                stored = try await store(job, views: views)
+            }
             let warnings: [String] = [
-                first.warning ?? others.compactMap(\.warning).first, merged,
+                stored.warning, job.isCoarse ? Self.coarseWarning : nil,
                 listed == nil ? members?.warning : nil,
-                db.policy?.exportWarning(files: first.files),
+                db.policy?.exportWarning(files: stored.files),
             ].compactMap(\.self)
             return (id, warnings.isEmpty ? nil : warnings.joined(separator: ". "))
         } catch {
@@ -65,6 +72,20 @@ package struct Exports: Sendable {
             if all.count > 1 { _ = try? await cancel(id) }
             throw error
         }
+    }
+
+    /// The first partition gets its copy last, with the files of all.
+    private func store(_ draft: ExportJob, views: JSONValue?) async throws(FHIRFailure)
+        -> StartExportCall.Reply
+    {
+        let others = try await db.call(
+            StartExportCall(job: draft), inEach: db.layout.all.dropFirst()
+        ).values
+        var job: ExportJob = draft
+        (job.files, job.views) = (Set(others.flatMap(\.files)).sorted(), views)
+        var first = try await db.call(StartExportCall(job: job), in: PartitionLayout.first)
+        first.warning = first.warning ?? others.compactMap(\.warning).first
+        return first
     }
 
     /// The revision of each partition, and a time since which a later export misses nothing.

@@ -167,8 +167,14 @@ package final class PatientRecords {
 
     /// Whether the resource is filed under nobody, or under one of the patients.
     package func isOwnOrUnfiled(_ resource: Resource, of ids: Set<String>?) throws -> Bool {
-        if try isFiled(resource.node, under: ids) { return true }
-        return try isShareable(resource.node, with: ids) && !isFiled(resource.node, under: nil)
+        try criterion(ownOrUnfiledOf: ids).matches(Subject(resource))
+    }
+
+    package func criterion(ownOrUnfiledOf ids: Set<String>?) -> Criterion {
+        Criterion(matches: { [unowned self] in
+            if try isFiled($0.node, under: ids) { return true }
+            return try isShareable($0.node, with: ids) && !isFiled($0.node, under: nil)
+        })
     }
 
     /// Whether a patient may add a link to the resource: it is in their record already and has no other subject, or it is

@@ -72,6 +72,8 @@ struct ExportChunkCall: PartitionCall {
         var omission: String?
         /// Only for a call with a `job`, so it is not sent.
         var cursor: ExportCursor?
+        /// It is not sent either. It saves a partition on the same member from finding the changed links again.
+        var increment: ExportIncrement?
     }
 
     static let kind = PartitionCallKind.exportChunk
@@ -86,6 +88,7 @@ struct ExportChunkCall: PartitionCall {
     /// needs no quorum for them.
     var job: ExportJob?
     var cursor: ExportCursor?
+    var increment: ExportIncrement?
 
     func run(on partition: Partition) async throws -> Reply {
         let (db, isKnown): (Database, Bool) = (partition.db, job != nil)
@@ -94,16 +97,15 @@ struct ExportChunkCall: PartitionCall {
                 try await ExportStore(partition: partition).exportJob(id, needsHistory: true).job
             }
         guard job.files.contains(file) else { return Reply() }
+        var increment: ExportIncrement? = try await resumedIncrement(job, in: partition)
+        let changes: [ChangeReader.Change] = try await increment?.read() ?? []
         let (read, patients): (Reply, [Set<String>]) = try await partition.reading(asOf: job)
-            .withView(base: job.base, at: job.revision, linearizable: false) { view in
+            .withView(base: job.base, at: job.revision, linearizable: false) { [increment] view in
                 if isKnown, try view.reader.keys(in: .key(job.key), limit: 1).isEmpty {
                     throw ExportJob.unknown
                 }
-                var cursor: ExportCursor = try self.cursor ?? resumed(job, db, in: view)
                 var (keys, clues, subjects) = ([Bytes](), PatientClues(), [Set<String>]())
-                let lines = try cursor.read(
-                    view, workMax: db.limits.exportChunkWorkMax, bytesMax: Exports.chunkBytesMax
-                ) { key, content in
+                let note: ExportChunk.Note = { key, content in
                     subjects.append(content.map(Database.patients(of:)) ?? [])
                     // The request's own audit takes the content, which then needs no second parse.
                     guard !isKnown else { return db.audit?.noteRead(key, content) ?? () }
@@ -115,16 +117,45 @@ struct ExportChunkCall: PartitionCall {
                         clues.add(resource: String(decoding: key, as: UTF8.self))
                     }
                 }
+                var reply = Reply(increment: increment)
+                if let increment {
+                    try job.checkHistory(view.reader)
+                    reply.lines = increment.lines(of: changes, in: file, note: note)
+                    reply.place = increment.encodedPosition
+                    reply.checkpoint = reply.place.map { job.checkpoint(at: $0, in: file) }
+                } else {
+                    var cursor: ExportCursor = try self.cursor ?? resumed(job, db, in: view)
+                    reply.lines = try cursor.read(
+                        view, workMax: db.limits.exportChunkWorkMax,
+                        bytesMax: Exports.chunkBytesMax, note: note)
+                    (reply.place, reply.checkpoint) = (cursor.place, cursor.checkpoint)
+                    reply.cursor = isKnown ? cursor : nil
+                }
                 let found = try view.patientRecords.patients(from: clues)
-                let reply = Reply(
-                    lines: lines, keys: keys, patients: found.ids, place: cursor.place,
-                    checkpoint: cursor.checkpoint, omission: found.omission,
-                    cursor: isKnown ? cursor : nil)
+                (reply.keys, reply.patients, reply.omission) = (keys, found.ids, found.omission)
                 return (reply, subjects)
             }
         var reply: Reply = read
         reply.lines = await db.tagging(lines: read.lines, of: patients)
         return reply
+    }
+
+    /// nil if the file comes from a cursor.
+    private func resumedIncrement(_ job: ExportJob, in partition: Partition) async throws
+        -> ExportIncrement?
+    {
+        guard job.readsChanges(for: file), increment == nil else { return increment }
+        var types: [String] = [file]
+        if file == ExportSelection.deletions {
+            let (db, items) = (partition.db, job.items)
+            types = try ExportParameters(
+                items, isSystemLevel: job.isSystemLevel, zone: db.settings.zone
+            )
+            .types.filter { db.access.allowsSome(.search, of: $0) }
+        }
+        let start: Bytes? = try place ?? checkpoint.map { try job.place(of: $0, in: file) }
+        return try await ExportIncrement(
+            job, types: types, in: partition, from: start.map(ExportIncrement.position))
     }
 
     private func resumed(_ job: ExportJob, _ db: Database, in view: SearchView) throws
