@@ -10,6 +10,7 @@ package struct ViewClient {
         package var format = "csv"
         package var hasHeader = true
         package var since: String?
+        package var listsRemovals = false
         /// Ids.
         package var patients: [String] = []
         package var group: String?
@@ -107,6 +108,7 @@ package struct ViewClient {
         if let since = options.since {
             all.append(["name": "_since", "valueInstant": .string(since)])
         }
+        if options.listsRemovals { all.append(["name": "removals", "valueBoolean": true]) }
         if let limit = options.limit {
             all.append(["name": "_limit", "valueInteger": .number("\(limit)")])
         }

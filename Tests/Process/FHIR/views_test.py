@@ -157,7 +157,7 @@ def test_each_parameter_of_the_specification_is_declared_or_refused(plain: Serve
     def export(*listed: JSON, **named: object) -> Answer:
         return plain.request("POST", "$sql-export", parameters(*listed, **named), ASYNC)
 
-    statement, shared = json.loads(plain.get("metadata").body), "_format header patient group _since"
+    statement, shared = json.loads(plain.get("metadata").body), "_format header patient group _since removals"
     listed, definitions = {each["name"]: each for each in statement["rest"][0]["operation"]}, {f"#{each['id']}": each for each in statement["contained"]}
     for code, name, inputs in (("$sql-run", "SQLRun", "subjectCanonical subjectReference subjectResource resource _limit"),
                                ("$sql-export", "SQLExport", "subject clientTrackingId")):

@@ -16,14 +16,19 @@ package enum TableFormat: String, CaseIterable, Sendable {
 package struct TableWriter: Sendable {
     package let format: TableFormat
     package private(set) var rowCount = 0
+    /// It has the further column `_removed`, which no view can name.
+    package let listsRemovals: Bool
     private let columns: [String]
     private let hasHeader: Bool
     /// The JSON before each value. Names need no escaping.
     private let prefixes: [[UInt8]]
 
     /// - Parameter hasHeader: applies only to CSV.
-    package init(_ view: ViewDefinition, format: TableFormat, hasHeader: Bool) {
-        (self.format, self.hasHeader, columns) = (format, hasHeader, view.columnNames)
+    package init(
+        _ view: ViewDefinition, format: TableFormat, hasHeader: Bool, listsRemovals: Bool = false
+    ) {
+        (self.format, self.hasHeader, self.listsRemovals) = (format, hasHeader, listsRemovals)
+        columns = view.columnNames + (listsRemovals ? ["_removed"] : [])
         prefixes = columns.enumerated().map { Array("\($0 == 0 ? "{" : ",")\"\($1)\":".utf8) }
     }
 
@@ -38,13 +43,30 @@ package struct TableWriter: Sendable {
     package mutating func write(_ rows: ViewRows, limit: Int = .max, into bytes: inout [UInt8])
         throws(ViewError)
     {
+        let width: Int = columns.count - (listsRemovals ? 1 : 0)
+        try write(count: min(rows.count, limit - rowCount), into: &bytes) { row, column in
+            column < width ? rows.cells[row * width + column] : .null
+        }
+    }
+
+    /// The row that withdraws a resource's earlier rows, if the table lists removals.
+    package mutating func write(removalOf id: JSONValue, into bytes: inout [UInt8])
+        throws(ViewError)
+    {
+        let last: Int = columns.count - 1
+        try write(count: listsRemovals ? 1 : 0, into: &bytes) { $1 == last ? id : .null }
+    }
+
+    private mutating func write(
+        count: Int, into bytes: inout [UInt8], _ cells: (_ row: Int, _ column: Int) -> JSONValue
+    ) throws(ViewError) {
         let bytesMax = bytes.count + ViewLimits.outputBytesMax
         let newline = UInt8(ascii: "\n")
-        for row in 0..<min(rows.count, limit - rowCount) {
+        for row in 0..<count {
             if format == .json { bytes += rowCount == 0 ? "\n".utf8 : ",\n".utf8 }
             let lineStart = bytes.count
             for column in columns.indices {
-                let cell = rows.cells[row * columns.count + column]
+                let cell = cells(row, column)
                 if format != .csv {
                     bytes += prefixes[column]
                 } else if column > 0 {

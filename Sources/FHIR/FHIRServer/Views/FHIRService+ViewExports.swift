@@ -132,7 +132,8 @@ extension FHIRService {
         else { throw FHIRFailure(404, .notFound, "The export's result lists no such file") }
         let table = Table(
             try ViewSubject(outputs[number].value).view, format: format,
-            hasHeader: job.views?["header"] == true, base: job.base)
+            hasHeader: job.views?["header"] == true, listsRemovals: job.listsRemovals,
+            base: job.base)
         return try await download(table, of: job, call.request)
     }
 }

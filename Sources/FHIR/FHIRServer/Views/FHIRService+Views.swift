@@ -67,7 +67,8 @@ extension FHIRService {
         }
         let subject = try await subject(of: call)
         var table = Table(
-            subject.view, format: format, hasHeader: parameters.hasHeader, base: request.base)
+            subject.view, format: format, hasHeader: parameters.hasHeader,
+            listsRemovals: parameters.listsRemovals, base: request.base)
         table.limit = limit
         if !call.values("resource").isEmpty {
             guard !subject.view.looksUpPatients else {
@@ -149,7 +150,7 @@ extension FHIRService {
                 request: "\(base)/$\(call.name)", base: base,
                 isSystemLevel: !parameters.selectsPatients, group: parameters.group,
                 items: types.map { QueryItem(name: "_type", value: $0) } + parameters.filters,
-                views: views)
+                views: views, listsRemovals: parameters.listsRemovals)
             let warnings: [String] = ([warning] + subjects.map(\.warning)).compactMap(\.self)
             return (id, warnings.isEmpty ? nil : warnings.joined(separator: ". "))
         } catch var failure as FHIRFailure {

@@ -33,9 +33,13 @@ struct Table: Sendable {
     private var resourceCount = 0
     private var now: Temporal?
 
-    init(_ view: ViewDefinition, format: TableFormat, hasHeader: Bool, base: String) {
+    init(
+        _ view: ViewDefinition, format: TableFormat, hasHeader: Bool, listsRemovals: Bool,
+        base: String
+    ) {
         (self.view, self.base) = (view, base)
-        writer = TableWriter(view, format: format, hasHeader: hasHeader)
+        writer = TableWriter(
+            view, format: format, hasHeader: hasHeader, listsRemovals: listsRemovals)
     }
 
     var needsLines: Bool { offset >= lines.count }
@@ -80,7 +84,10 @@ struct Table: Sendable {
             }
             do {
                 used = []
-                let rows = try view.rows(of: resource, in: environment)
+                // Only the line for a removal has no id. It is a Bundle, on which the view must not run.
+                let removed: JSONValue? = writer.listsRemovals ? Self.removedID(resource) : nil
+                try writer.write(removalOf: removed ?? resource["id"] ?? .null, into: &text)
+                let rows = try view.rows(of: removed == nil ? resource : .null, in: environment)
                 if namesResources, rows.count > 0, let plain = Self.withoutMarks(resource) {
                     let same = try view.rows(of: plain, in: environment)
                     guard same.cells != rows.cells else { throw Self.hiddenMark(on: name) }
@@ -108,6 +115,12 @@ struct Table: Sendable {
             (offset, resourceCount) = (end + 1, resourceCount + 1)
         }
         return text
+    }
+
+    private static func removedID(_ line: JSONValue) -> JSONValue? {
+        guard line["id"] == nil, let url = line["entry"]?.array?.first?["request"]?["url"]?.string
+        else { return nil }
+        return ResourceKey(Bytes(url.utf8)).map { .string($0.id) }
     }
 
     /// nil unless a read has tagged the resource as doubtful.

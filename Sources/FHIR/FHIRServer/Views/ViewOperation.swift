@@ -38,7 +38,7 @@ struct ViewOperation: Sendable {
     private static let shared: [Parameter] = [
         .init("_format", "code"), .init("header", "boolean"),
         .init("patient", "Reference", max: "*"), .init("group", "Reference"),
-        .init("_since", "instant"),
+        .init("_since", "instant"), .init("removals", "boolean"),
     ]
 
     static let run = ViewOperation(

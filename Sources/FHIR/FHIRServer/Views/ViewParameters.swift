@@ -15,6 +15,7 @@ struct ViewParameters: Sendable {
     private(set) var call: OperationCall
     private(set) var format: TableFormat?
     private(set) var hasHeader = true
+    private(set) var listsRemovals = false
     private(set) var group: String?
     /// `patient` and `_since`, as `$export` takes them.
     private(set) var filters: [QueryItem] = []
@@ -36,11 +37,10 @@ struct ViewParameters: Sendable {
                     expression: "_format")
             }
         }
-        if let text = try call.text("header") {
-            guard let flag = Bool(text) else {
-                throw FHIRFailure(400, .value, "header takes true or false", expression: "header")
-            }
-            hasHeader = flag
+        hasHeader = try call.flag("header") ?? true
+        listsRemovals = try call.flag("removals") ?? false
+        guard !listsRemovals || !call.values("_since").isEmpty else {
+            throw FHIRFailure(400, .required, "removals needs _since", expression: "removals")
         }
         if let text = try call.text("group") {
             guard let key = ResourceKey(Array(text.utf8)), key.type == "Group" else {
@@ -70,6 +70,14 @@ struct ViewParameters: Sendable {
 }
 
 extension OperationCall {
+    fileprivate func flag(_ name: String) throws(FHIRFailure) -> Bool? {
+        guard let text = try text(name) else { return nil }
+        guard let flag = Bool(text) else {
+            throw FHIRFailure(400, .value, "\(name) takes true or false", expression: name)
+        }
+        return flag
+    }
+
     /// The value of a parameter that may be given once. A reference to this server is made relative.
     func text(_ name: String) throws(FHIRFailure) -> String? {
         var own = self

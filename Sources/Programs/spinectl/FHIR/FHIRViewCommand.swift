@@ -23,6 +23,8 @@ struct FHIRViewCommand: AsyncParsableCommand {
     var file: String?
     @Option(help: "Only resources changed at or after this instant, such as 2025-01-31T00:00:00Z.")
     var since: String?
+    @Flag(help: "With --since: add the column _removed, with the ids whose earlier rows are void.")
+    var removals = false
     @Option(help: "Only the record of the Patient with this id. May be repeated.")
     var patient: [String] = []
     @Option(help: "Only the records of the members of the Group with this id.")
@@ -65,7 +67,7 @@ struct FHIRViewCommand: AsyncParsableCommand {
             }
             var options = ViewClient.Options()
             (options.format, options.hasHeader) = (format.rawValue, !noHeader)
-            (options.since, options.limit) = (since, limit)
+            (options.since, options.listsRemovals, options.limit) = (since, removals, limit)
             (options.patients, options.group) = (patient, group)
             options.keyFile = pseudonymKeyFile
             let client = ViewClient(servers: try base.servers(connection)) {
