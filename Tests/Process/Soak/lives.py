@@ -12,6 +12,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from FHIR import copies
 from lib import prescriptions as rx
 from lib import summaries
 from NHS import eps_client, people
@@ -181,13 +182,26 @@ class Lives:
         self.service.request("PUT", BLOCK)
         while True:
             life = Life(self.service, self.reviewer, self.numbers)
+            follower = copies.ExportFollower(self._send, f"Patient/$export?_type=DocumentReference&patient=Patient/{life.target.number}")
             for event in life.events(chance):
                 event()
+                self._check_copy(follower, life.target.number)
                 life.check(chance.choice((life.source, life.target)))
                 self.stops.wait(5 * PAUSE_SECONDS)
             if self.stops.is_set():
                 self._check_override(life)
                 return
+
+    def _send(self, method: str, path: str, *rest: Any) -> Any:
+        return self.service.answer(method, f"/{CARE_BASE}/{path}", *rest)
+
+    def _check_copy(self, follower: copies.ExportFollower, number: str) -> None:
+        """Summaries enter and leave the copy without being written. An upload that timed out may still be applied, so it tries again."""
+        def attempt() -> None:
+            copy, found = follower.catch_up(), copies.search(self._send, f"DocumentReference?patient={number}")
+            require(copy == found, f"it has {sorted(copy)}, and a search finds {sorted(found)}")
+
+        eventually(f"the copy of the summaries of {number}", attempt, pause=POLL_SECONDS)
 
     def _check_override(self, life: Life) -> None:
         """After the faults, because a power loss may lose queued audit entries."""

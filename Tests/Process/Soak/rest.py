@@ -5,6 +5,8 @@ import json
 import uuid
 from typing import Any
 
+from lib.fhir import Answer
+
 from .connections import Connections, Unavailable, Unexpected
 from .deployment import Deployment
 from .timing import POLL_SECONDS, REQUEST_SECONDS
@@ -19,8 +21,13 @@ class REST:
 
     def request(self, method: str, url: str, statuses: tuple[int, ...] = (200,), body: object = None,
                 headers: dict[str, str] | None = None) -> Any:
-        """Tries the members in turn, with one X-Request-ID. Returns the parsed body."""
-        def attempt() -> Any:
+        """Returns the parsed body."""
+        return json.loads(self.answer(method, url, statuses, body, headers).body or "null")
+
+    def answer(self, method: str, url: str, statuses: tuple[int, ...] = (200,), body: object = None,
+               headers: dict[str, str] | None = None) -> Answer:
+        """Tries the members in turn, with one X-Request-ID."""
+        def attempt() -> Answer:
             nodes = self.deployment.healthy
             server = self.connections.base(nodes[next(self.turns) % len(nodes)], mount, self.seconds)
             try:
@@ -33,7 +40,7 @@ class REST:
                 # PDS and the tracker have 408 for 503.
                 kind = Unavailable if answer.status in (408, 503, 504) else Unexpected
                 raise kind(f"{method} {url}: {answer.status} {answer.body[:400]!r}")
-            return json.loads(answer.body or "null")
+            return answer
 
         mount, _, path = url.removeprefix("/").partition("/")
         sent = {"X-Request-ID": str(uuid.uuid4())} | (headers or {})

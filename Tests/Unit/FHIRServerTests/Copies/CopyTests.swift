@@ -1,0 +1,135 @@
+import Foundation
+import JSON
+import NHSRecords
+import Testing
+
+/// Keeps copies of a base while its records are refiled, merged, unmerged, restricted, deleted and expunged. Each copy
+/// must equal a fresh search by the same caller. Only an erasure may force a follower to start again.
+///
+/// `SPINE_COPIES=FIRST-LAST` chooses the seeds.
+@Suite struct CopyTests {
+    private static let (first, second) = (CopiedBase.numbers[0], CopiedBase.numbers[1])
+    private static let rounds = 8
+
+    private static func seeds(for layout: CopiedBase.Layout) -> [Int] {
+        let chosen: [Int] = (ProcessInfo.processInfo.environment["SPINE_COPIES"] ?? "")
+            .split(separator: "-").compactMap { Int($0) }
+        let own: Int = 2 * (CopiedBase.Layout.allCases.firstIndex(of: layout) ?? 0)
+        return chosen.count == 2 ? Array(chosen[0]...chosen[1]) : [own + 1, own + 2]
+    }
+
+    /// The record policy redacts for the nurse, and the scopes confine the app.
+    private static func callers(_ base: CopiedBase) -> (
+        admin: FHIRClient, nurse: FHIRClient, app: FHIRClient
+    ) {
+        (
+            base.admin, base.admin.with("user/*.rs user/Subscription.cru", actor: "nurse"),
+            base.admin.with("patient/*.rs user/Subscription.cru", patient: second)
+        )
+    }
+
+    @Test(arguments: CopiedBase.Layout.allCases)
+    func incrementalExportsKeepACopyRight(layout: CopiedBase.Layout) async throws {
+        for seed in Self.seeds(for: layout) {
+            try await CopiedBase.run(layout, seed: seed) {
+                try await followExports(&$0, seed: seed)
+            }
+        }
+    }
+
+    private func followExports(_ base: inout CopiedBase, seed: Int) async throws {
+        let (admin, nurse, app) = Self.callers(base)
+        let (allergies, url) = ("AllergyIntolerance", base.url)
+        let types = "_type=\(allergies),Binary,DocumentReference,Patient,Practitioner,RelatedPerson"
+        let byNumber = "\(allergies)?patient.identifier=\(CopiedBase.system)|\(Self.first)"
+        func filtered(_ search: String) -> String {
+            "$export?_type=\(search.prefix { $0 != "?" })&_typeFilter="
+                + search.replacing("?", with: "%3F")
+        }
+        // Without a search, the Group's members are searched.
+        let plans: [(client: FHIRClient, export: String, search: String?)] = [
+            (admin, "Group/g/$export?\(types)", nil), (nurse, "Group/g/$export?\(types)", nil),
+            (nurse, "$export?\(types)", "RelatedPerson"),
+            (admin, "Patient/$export?\(types)", allergies),
+            (app, "$export?\(types)", allergies),
+            (admin, filtered("\(allergies)?code=nut"), "\(allergies)?code=nut"),
+            (nurse, filtered(byNumber), byNumber),
+            (nurse, filtered("RelatedPerson?address=Leeds"), "RelatedPerson?address=Leeds"),
+        ]
+        var followers = plans.map { ExportFollower($0.client, url + $0.export) }
+        var erasures = [Int](repeating: 0, count: plans.count)
+        for round in 0...Self.rounds {
+            for (index, plan) in plans.enumerated()
+            where round % Self.rounds == 0 || base.pick([true, false]) {
+                let context: Comment =
+                    "seed \(seed), \(plan.client.authorization ?? "") \(plan.export), after\n\(base.story.joined(separator: "\n"))"
+                let increment = try await followers[index].catchUp()
+                try #require(increment != nil || base.erasures > erasures[index], context)
+                erasures[index] = base.erasures
+                let names: [String] =
+                    increment.map { $0.resources.map(Copy.name) + $0.removed } ?? []
+                try #require(Set(names).count == names.count, context)
+
+                let copy = followers[index].copy
+                let whole = try #require(try await followers[index].export(since: nil))
+                // Nothing shows which shared resources an erased one linked to, so they stay.
+                let wrong: [String] = copy.differences(from: Copy(whole.resources)).filter {
+                    base.erasures == 0
+                        || !$0.hasPrefix("keeps Practitioner") && !$0.hasPrefix("keeps Binary")
+                }
+                try #require(wrong == [], context)
+                let members: [String] = try await admin.get(url + "Group/g").body.items("member")
+                    .compactMap { $0["entity"]?["reference"]?.string }
+                let search = plan.search ?? "\(allergies)?patient=\(members.joined(separator: ","))"
+                let found = try await Copy(searching: url + search, as: plan.client)
+                try #require(
+                    copy.only(search.prefix { $0 != "?" }).differences(from: found) == [], context)
+            }
+            for _ in 0..<base.pick([1, 2, 6]) { try await base.step() }
+        }
+    }
+
+    @Test(arguments: CopiedBase.Layout.allCases)
+    func notificationsKeepACopyRight(layout: CopiedBase.Layout) async throws {
+        for seed in Self.seeds(for: layout) {
+            try await CopiedBase.run(layout, seed: seed) {
+                try await followNotifications(&$0, seed: seed)
+            }
+        }
+    }
+
+    private func followNotifications(_ base: inout CopiedBase, seed: Int) async throws {
+        let (admin, nurse, app) = Self.callers(base)
+        var followers: [NotifiedFollower] = []
+        for (client, filter) in [
+            (admin, "AllergyIntolerance?patient=\(Self.first)"),
+            (admin, "AllergyIntolerance?code=nut"),
+            (nurse, "AllergyIntolerance?patient.identifier=\(CopiedBase.system)|\(Self.second)"),
+            (nurse, "RelatedPerson?address=Leeds"), (nurse, "Patient"), (app, "AllergyIntolerance"),
+        ] {
+            followers.append(
+                try await NotifiedFollower(
+                    client, filter, id: "s\(followers.count)", in: base.bases)
+            )
+        }
+        var erasures = [Int](repeating: 0, count: followers.count)
+        for round in 1...Self.rounds {
+            for _ in 0..<base.pick([1, 2, 6]) { try await base.step() }
+            for index in followers.indices {
+                if base.pick([true, false]) {
+                    try await followers[index].receive(steps: base.pick([1, 2, 5]))
+                    followers[index].changeLeaders()
+                }
+                guard round == Self.rounds || base.pick([true, false]) else { continue }
+                let (client, filter) = (followers[index].client, followers[index].filter)
+                let context: Comment =
+                    "seed \(seed), \(client.authorization ?? "") \(filter), after\n\(base.story.joined(separator: "\n"))"
+                let isWhole = try await followers[index].catchUp()
+                try #require(isWhole || base.erasures > erasures[index], context)
+                erasures[index] = base.erasures
+                let found = try await Copy(searching: base.url + filter, as: client)
+                try #require(followers[index].copy.differences(from: found) == [], context)
+            }
+        }
+    }
+}
