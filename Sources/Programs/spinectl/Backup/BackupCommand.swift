@@ -227,7 +227,7 @@ struct BackupEnableCommand: AsyncParsableCommand {
                 sealing.keep?.seconds, keepArchive?.seconds
             )
             schedule.differentialEverySeconds = try differentialSeconds()
-            schedule.objectLock = sealing.objectLock
+            schedule.objectLock = sealing.locking.objectLock
             let settings = schedule.settings(replacing: current)
             try await BackupCommand.change(
                 MethodPath.Backup.enable, connection, output, settings: settings)

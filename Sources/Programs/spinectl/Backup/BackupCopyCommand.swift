@@ -6,8 +6,8 @@ import OutgoingHTTP
 import Primitives
 import RecoveryRepository
 
-/// How copied objects are locked.
-struct CopyLockOptions: ParsableArguments {
+/// How new or copied objects are locked.
+struct LockOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "compliance, governance or none. (default: compliance in S3, none in a directory)",
@@ -45,7 +45,7 @@ struct BackupCopyCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The copy: a directory or s3://BUCKET/PREFIX.", valueName: "url"))
     var to: String
 
-    @OptionGroup var locking: CopyLockOptions
+    @OptionGroup var locking: LockOptions
 
     @Flag(help: "Go through all backups again, and add the objects that the copy lacks.")
     var repair = false

@@ -78,7 +78,9 @@ struct BackupCreateCommand: AsyncParsableCommand {
         guard !(stale && dataDir != nil) else {
             throw ValidationError("give only one of --stale and --data-dir")
         }
-        guard isSealed || signingKey == nil && sealing.keep == nil && sealing.objectLock == nil
+        guard
+            isSealed
+                || signingKey == nil && sealing.keep == nil && sealing.locking.objectLock == nil
         else {
             throw ValidationError("--signing-key, --keep and --object-lock need --recipient")
         }

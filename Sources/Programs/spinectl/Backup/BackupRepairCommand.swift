@@ -25,7 +25,7 @@ struct BackupRepairCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The copy, as `backup copy` made it.", valueName: "url"))
     var from: String
 
-    @OptionGroup var locking: CopyLockOptions
+    @OptionGroup var locking: LockOptions
 
     func validate() throws {
         try repository.refuseKeyspace(for: "backup repair")

@@ -241,17 +241,9 @@ struct SealingOptions: ParsableArguments {
     @Option(help: "How long the backups must stay restorable. (default: 35d)")
     var keep: TimeSpan?
 
-    @Option(
-        help: ArgumentHelp(
-            "compliance, governance or none. (default: compliance in S3, none in a directory)",
-            valueName: "mode"))
-    var objectLock: String?
+    @OptionGroup var locking: LockOptions
 
     func validate() throws {
-        guard objectLock.map({ $0 == "none" || ObjectLock.Mode(rawValue: $0) != nil }) ?? true
-        else {
-            throw ValidationError("--object-lock is compliance, governance or none")
-        }
         guard recipient.count <= Age.recipientsMax else {
             throw ValidationError("there may be \(Age.recipientsMax) recipients at most")
         }
@@ -269,8 +261,7 @@ struct SealingOptions: ParsableArguments {
         SealingPolicy(
             recipients: try recipient.map { try AgeRecipient(parsing: $0) },
             keepSeconds: keep?.seconds ?? 35 * 86_400,
-            lockMode: objectLock.map(ObjectLock.Mode.init(rawValue:))
-                ?? (location.isDirectory ? nil : .compliance))
+            lockMode: locking.mode(in: location))
     }
 }
 
