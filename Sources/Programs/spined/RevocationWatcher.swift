@@ -188,7 +188,13 @@ final class RevocationWatcher: Sendable {
             signatures.unverified.load(ordering: .relaxed),
             signatures.invalid.load(ordering: .relaxed)
         )
+        let isConfigured: Bool = ClusterSettings.Name.allCases.contains {
+            $0.rawValue.hasPrefix("eps-") && follower.used[$0] != $0.defaultValue
+        }
         return MetricLine.text([
+            .gauge(
+                "spine_eps_configured", "1 if a setting of EPS differs from its default.",
+                isConfigured ? 1 : 0),
             .gauge(
                 "spine_eps_signatures_enforced", "1 if a new order needs a valid signature.",
                 isEnforced ? 1 : 0),

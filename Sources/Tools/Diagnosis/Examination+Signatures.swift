@@ -3,16 +3,20 @@ extension Examination {
     /// Lists are often issued daily, so an earlier warning would never clear.
     private static let revocationWarningSeconds = 3_600.0
 
-    /// A cluster that does not use EPS has nothing to verify.
+    /// Every cluster serves EPS, so only its prescriptions, settings and refusals show that somebody wants it.
     mutating func checkSignaturesAreVerified() {
-        let isStopped = facts.scrapes.contains {
-            $0.value("spine_eps_signature_checks_total", ["result": "invalid"]) ?? 0 > 0
-                && $0["spine_eps_authority_expiry_timestamp_seconds"].isEmpty
+        let refusing: [MetricSet] = facts.scrapes.filter {
+            $0["spine_eps_authority_expiry_timestamp_seconds"].isEmpty
                 && $0.value("spine_sandbox") == 0
         }
-        if isStopped {
+        let isUsed: Bool = refusing.contains {
+            $0.value("spine_eps_has_prescriptions") == 1
+                || $0.value("spine_eps_signature_checks_total", ["result": "invalid"]) ?? 0 > 0
+        }
+        if isUsed || refusing.contains(where: { $0.value("spine_eps_configured") == 1 }) {
             report(
-                .critical, nil, "EPS refuses orders and releases, because it trusts no authority",
+                isUsed ? .critical : .warning, nil,
+                "EPS refuses orders and releases, because it trusts no authority",
                 action: "Run `spinectl settings set eps-authorities FILE`.", .signatures)
         }
         let isExposed = facts.scrapes.contains {

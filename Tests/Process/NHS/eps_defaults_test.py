@@ -4,7 +4,7 @@ import base64
 from datetime import datetime
 
 import pytest
-from Harness.calls import PATIENCE
+from Harness.calls import PATIENCE, eventually
 from Harness.checks import check
 from Harness.cluster import BASES, LONG_BASES
 from lib import prescriptions as rx
@@ -167,12 +167,13 @@ def test_orders_from_a_sandbox_or_an_earlier_release(clusters, folder, base):
     cluster.sandbox = False
     cluster.restart(node)
     e.ready(cluster)
+    with check("doctor reports the missing authorities before the first refusal"):
+        eventually("the finding", lambda: "trusts no authority" in cluster.run("doctor").stdout)
     with check("without authorities, the error names the setting"):
         for refused in (eps.send(trial.order()), eps.request("POST", PREPARE, unsigned(trial.order())), eps.send(word.release(A))):
             refused.error(400, naming="eps-authorities")
         download = eps.send(rx.nominated_release(word.nominated))
         assert e.orders(download) == [] and "eps-authorities" in download.text
-        assert "trusts no authority" in cluster.run("doctor").stdout
         practice.expect(word, "stranded signature")
     with check("naming them exempts no order"):
         practice.set("eps-authorities", practice.authority.certificate)

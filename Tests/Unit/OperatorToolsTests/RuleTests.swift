@@ -67,6 +67,17 @@ import Testing
         ([#"spine_setting_risky{risk="a, b"}"#: 1], "warning members - install"),
         (["spine_eps_signatures_enforced": 0], nil),
         (
+            ["spine_eps_has_prescriptions": 1, "spine_sandbox": 0],
+            "critical authentication - signatures"
+        ),
+        (["spine_eps_configured": 1, "spine_sandbox": 0], "warning authentication - signatures"),
+        (
+            [
+                "spine_eps_configured": 1, "spine_sandbox": 0,
+                "spine_eps_authority_expiry_timestamp_seconds": now * 2,
+            ], nil
+        ),
+        (
             [
                 "spine_eps_signatures_enforced": 0,
                 #"spine_eps_signature_checks_total{result="unverified"}"#: 1,

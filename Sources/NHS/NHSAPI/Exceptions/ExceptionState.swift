@@ -18,6 +18,7 @@ package final class ExceptionState: Sendable {
     struct Report {
         var counts: [PrescriptionException.Kind: Int] = [:]
         var behindSince: ContinuousClock.Instant?
+        var hasPrescriptions: Bool = false
     }
 
     /// In milliseconds since 1970.
@@ -43,6 +44,10 @@ package final class ExceptionState: Sendable {
                 "spine_eps_exceptions_lag_seconds",
                 "How long this member has been unable to bring the lists of exceptions up to date.",
                 lag.components.seconds),
+            .gauge(
+                "spine_eps_has_prescriptions",
+                "1 if this member leads EPS's base, or a partition of it, and that has prescriptions.",
+                all.contains(where: \.hasPrescriptions) ? 1 : 0),
             .counter(
                 "spine_eps_failed_moves_total",
                 "Prescriptions that could not be moved to their patient's nominated pharmacy.",

@@ -112,6 +112,7 @@ package struct ExceptionKeeper: Sendable {
             needsCount = true
             return .wait(nil)
         }
+        report { $0.hasPrescriptions = reading.basis != nil }
         var next: KeeperProgress = reading.progress
         let changes: KeeperChanges = reading.changes
         var isInUse: Bool = try await follow(reading, &next) || reading.stored != nil
