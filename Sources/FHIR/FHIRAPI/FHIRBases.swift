@@ -167,7 +167,8 @@ package final class FHIRBases: FHIRBaseDirectory {
         var found = Spine_V1_FindPatientsResponse()
         found.followsMerges = true
         if request.id.isEmpty, person.isUnrelated {
-            found.warnings = [AuditSubject.unrelatedWarning]
+            // See `marksUnrelatedBase`.
+            found.patients = [.with { $0.base = base.name }]
             return found
         }
         let isUnheld: Bool = request.id.isEmpty && person.isUnheld

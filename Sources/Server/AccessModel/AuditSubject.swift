@@ -10,10 +10,6 @@ package struct AuditSubject: Sendable {
     package static let unheldWarning =
         "no Patient has this NHS number now. If one had it, and was deleted or changed without an audit entry that names the number, search by that Patient's id"
 
-    /// Among the warnings of a lookup, after a base's name, it stands for `unrelated`.
-    package static let unrelatedWarning =
-        "its patients are not the NHS's, so an id there is no NHS number"
-
     /// Ids and NHS numbers that count in every base but the `unrelated` ones.
     package var everywhere: Set<String>
     /// The bases whose patients are not the NHS's, and in which an id may equal the NHS number by chance.

@@ -3,11 +3,20 @@ import Primitives
 import RecordModel
 import WireProtocol
 
+extension Spine_V1_FoundPatient {
+    /// The base's patients are not the NHS's, and none of them has the NHS number (docs/formats/access.md).
+    package var marksUnrelatedBase: Bool { id.isEmpty }
+}
+
 extension AuditSubject {
     package mutating func add(_ found: Spine_V1_FindPatientsResponse) {
         for patient in found.patients {
             guard let base = KeyspaceID(name: patient.base) else { continue }
-            ids[base, default: []].insert(patient.id)
+            if patient.marksUnrelatedBase {
+                unrelated.insert(base)
+            } else {
+                ids[base, default: []].insert(patient.id)
+            }
         }
         for record in found.records {
             let parts = record.split(separator: "/", maxSplits: 1)
@@ -15,15 +24,7 @@ extension AuditSubject {
             keys[base, default: []].insert(Bytes(parts[1].utf8))
         }
         failures += found.failures
-        for warning in found.warnings where warning != Self.unheldWarning {
-            if warning.hasSuffix(Self.unrelatedWarning),
-                let base = KeyspaceID(name: String(warning.prefix { $0 != ":" }))
-            {
-                unrelated.insert(base)
-            } else {
-                warnings.append(warning)
-            }
-        }
+        warnings += found.warnings.filter { $0 != Self.unheldWarning }
         isUnheld = found.warnings.contains(Self.unheldWarning)
         if found.restoredMicroseconds > 0 {
             restored = UTCTime(microseconds: found.restoredMicroseconds)

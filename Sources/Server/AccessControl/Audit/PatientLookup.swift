@@ -1,4 +1,5 @@
 import AccessModel
+import AuditTrail
 import RecordModel
 import SwiftProtobuf
 import WireProtocol
@@ -34,7 +35,7 @@ struct PatientLookup {
             (byNumber.id, byNumber.nhsNumber) = ("", number)
             for base in bases {
                 let found = await find(byNumber, in: base)
-                if found?.warnings.contains(AuditSubject.unrelatedWarning) == true { continue }
+                if found?.patients.contains(where: \.marksUnrelatedBase) == true { continue }
                 // Entries have the number itself, so some are found even if the base does not respond.
                 patients.insert(.with { ($0.base, $0.id) = (base.name, number) })
                 numbers.formUnion(found?.nhsNumbers ?? [])
