@@ -201,10 +201,10 @@ final class KeyJoin {
             var (earlier, newest, lastLoaded): (RowView?, RowView?, RowView?) = (nil, nil, nil)
             var isRecent: Bool = false
             let last: RowView? = try await cursor.nextKey { row in
-                guard !ServerKeys.contains(row.key, in: group) else {
-                    return try noteServerKey(row, in: group)
-                }
                 let isLoaded: Bool = row.modRevision <= loaded.revision(of: row.key)
+                guard !ServerKeys.contains(row.key, in: group) else {
+                    return try noteServerKey(row, in: group, isLoaded: isLoaded, after: &earlier)
+                }
                 if isLoaded { lastLoaded = row }
                 guard isLoaded || row.microseconds <= task.scope.until.microseconds else {
                     if row.isExpunge { try add(.erasedLater, for: row.key, in: group) }
@@ -249,9 +249,23 @@ final class KeyJoin {
         }
     }
 
-    private func noteServerKey(_ row: RowView, in group: KeyspaceID) throws {
-        guard task.scope.method == .revert, row.microseconds > task.attack.horizon.microseconds
-        else { return }
+    /// - Parameter base: the key's last row that is too old to be excluded, until it is added as evidence.
+    private func noteServerKey(
+        _ row: RowView, in group: KeyspaceID, isLoaded: Bool, after base: inout RowView?
+    ) throws {
+        guard task.scope.method == .revert else { return }
+        let isRecent: Bool = row.microseconds > task.attack.horizon.microseconds
+        if live != nil, ProtectionHistory.follows(row.key, in: group) {
+            if isRecent, !isLoaded {
+                if let base = base.take() {
+                    try add(.base(Bytes(base.encoded), group), for: row.key, in: group)
+                }
+                try add(.version(Bytes(row.encoded), group), for: row.key, in: group)
+            } else {
+                base = row
+            }
+        }
+        guard isRecent else { return }
         let version: RecordVersion = try row.decoded()
         guard let warning = ServerKeys.warning(of: version, in: group.whole),
             task.attack.covers(version, in: group)

@@ -10,6 +10,7 @@ import RecoveryRepository
 final class RecordComparison {
     private struct Subject {
         var history: RecordHistory
+        var protection: ProtectionHistory?
         var live: (revision: Revision, group: KeyspaceID)?
         var reason: String?
         var isHeld: Bool = false
@@ -61,7 +62,8 @@ final class RecordComparison {
         var entry: ExternalSorter.Entry? = try cursor.next()
         var done: Int = 0
         while let first = entry?.key {
-            var subject = Subject(history: RecordHistory(RecordName(decoding: first)))
+            let name = RecordName(decoding: first)
+            var subject = Subject(history: RecordHistory(name), protection: ProtectionHistory(name))
             while let (key, value) = entry, key == first {
                 try take(try Evidence(decoding: value), into: &subject)
                 entry = try cursor.next()
@@ -92,6 +94,8 @@ final class RecordComparison {
             guard !subject.history.has(version, in: group) else { return }
             let previous: RecordVersion? = subject.history.newest?.version
             let isExcluded: Bool = subject.history.take(version, in: group, isBase: isBase, task)
+            subject.protection?.take(version, isBase: isBase, task, in: group)
+            guard subject.protection == nil else { return }
             if !isBase, !isExcluded { reverts.take(version, after: previous) }
             if !isBase, !isExcluded, isSuspect(version) { subject.suspect = version }
             try merges.take(
@@ -129,6 +133,7 @@ final class RecordComparison {
 
     private func examine(_ subject: Subject) throws {
         let (history, name) = (subject.history, subject.history.name)
+        if subject.protection?.lastExcluded != nil { try read(subject, depth: Self.depthMax) }
         guard !ServerKeys.contains(name.key[...], in: name.keyspace) else { return }
         let isUntouched: Bool =
             subject.live?.revision == history.newest?.version.content?.modRevision
@@ -155,14 +160,20 @@ final class RecordComparison {
             try deletions.add(deletion, of: name)
         }
         let expected: Revision? = history.expected?.content?.modRevision
-        guard let live = join.live, subject.live?.revision != expected || subject.reason != nil
+        guard join.live != nil, subject.live?.revision != expected || subject.reason != nil
         else {
             try report(suspect: subject.suspect, of: name)
             return try record(verdictIfEqual(history), of: history, history.lastExcluded)
         }
+        try read(subject, depth: 1)
+    }
+
+    /// Judges it once the cluster has given its newest versions.
+    private func read(_ subject: Subject, depth: Int) throws {
         var subject: Subject = subject
-        let all: [KeyspaceID] = live.survey.groups(of: name.keyspace)
-        let likeliest: KeyspaceID? = subject.live?.group ?? history.newest?.group
+        subject.depth = depth
+        let all: [KeyspaceID] = join.live?.survey.groups(of: subject.history.name.keyspace) ?? []
+        let likeliest: KeyspaceID? = subject.live?.group ?? subject.history.newest?.group
         subject.groups = (all.filter { $0 == likeliest } + all.filter { $0 != likeliest })[...]
         guard !subject.groups.isEmpty else {
             return try judge(subject, KeyHistory([], hasMore: false, compactedThrough: .none))
@@ -219,6 +230,14 @@ final class RecordComparison {
 
     private func judge(_ subject: Subject, _ live: KeyHistory) throws {
         let history: RecordHistory = subject.history
+        if var protection = subject.protection {
+            let group: KeyspaceID = subject.groups.first ?? history.name.keyspace
+            for version in live.versions.reversed() where !history.has(version, in: group) {
+                protection.take(version, isBase: false, task, in: group)
+            }
+            guard let verdict = protection.verdict else { return }
+            return try record(verdict, of: history, protection.lastExcluded)
+        }
         let current: RecordVersion? = live.versions.first
         let later: [RecordVersion] = Array(live.versions.prefix { isLater($0, history) })
         let left: RecordVersion? = live.versions.dropFirst(later.count).first

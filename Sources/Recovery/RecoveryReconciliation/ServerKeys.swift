@@ -8,7 +8,6 @@ import RecordModel
 ///
 /// The replay has a list of its own. Sharing it would hide a record that was put on it by mistake.
 package enum ServerKeys {
-    package static let warningStart: String = "a revert does not undo that an excluded write has "
     private static let holdPrefix = Bytes("$hold/".utf8)
     private static let prefixes: [Bytes] =
         [
@@ -33,7 +32,7 @@ package enum ServerKeys {
     package static func warning(of version: RecordVersion, in base: KeyspaceID) -> String? {
         guard version.authorship.kind == .direct else { return nil }
         return harm(of: version, in: base).map {
-            warningStart + $0
+            "a revert does not undo that an excluded write has " + $0
         }
     }
 

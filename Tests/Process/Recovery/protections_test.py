@@ -70,7 +70,11 @@ def test_the_protection_returns(clusters, tool, name):
     for each in ("survivor", "heir"):
         base.store(each)
         base.store(f"into-{each}", link=link(each))
-    base.delete(*restricted, "into-survivor", "into-heir", "heir")
+    base.store("kin")
+    stored_again = ["revived"] + ([] if name == attack.PARTITIONED else ["forgotten"])
+    for each in stored_again:
+        base.store(each, link=link("kin"), deceasedBoolean=True)
+    base.delete(*restricted, *stored_again, "into-survivor", "into-heir", "heir")
     for each in ("opened", "freed", "removed", "unowned"):
         base.send("PUT", f"Binary/{each}", {"resourceType": "Binary", "id": each, "contentType": "text/plain", "data": "YQ=="})
     base.send("PUT", "DocumentReference/letter", {
@@ -85,19 +89,25 @@ def test_the_protection_returns(clusters, tool, name):
         for each in ("survivor", "heir"):
             base.store(f"into-{each}", link=link(each))
             base.send("POST", f"Patient/$unmerge?source-patient=Patient/into-{each}&target-patient=Patient/{each}")
+        base.store("revived", link=link("kin"), deceasedBoolean=True)
+        base.send("POST", "Patient/$unmerge?source-patient=Patient/revived&target-patient=Patient/kin")
+        base.store("revived")
         base.store("forged", link=link("survivor"), deceasedBoolean=True)
-        base.delete("into-survivor", "into-heir", "heir", "forged")
+        base.delete("into-survivor", "into-heir", "heir", "forged", "revived")
         for each in ("opened", "freed", "unowned"):
             base.unprotect(each)
         for key, words in (("$identity/dropped", ["del"]), ("$identity/alive", ["del"]), ("$binary/removed", ["del"]),
-                           ("$identity/garbled", ["put", "x"]), ("$identity/blanked", ["put", "{}"])):
+                           ("$identity/garbled", ["put", "x"]), ("$identity/blanked", ["put", "{}"]), ("$identity/forgotten", ["del"])):
             # A partitioned base takes no key-value write.
             if name != attack.PARTITIONED:
                 base.ctl(words[0], key, *words[1:], "--keyspace", name)
         base.ctl("keyspace", "set", "fhir-gp", "--patients", "other")
     end = now()
     with scene.acting(attack.CLERK):
-        base.store("returned")
+        for each in ("returned", *stored_again):
+            base.store(each)
+        if name != attack.PARTITIONED:
+            base.ctl("put", "$identity/blanked", "x", "--keyspace", name)
         base.store("cleared", meta=LABEL)
         base.lift("cleared")
         base.unprotect("freed")
@@ -118,6 +128,9 @@ def test_the_protection_returns(clusters, tool, name):
         assert base.values() == expected
         assert base.ctl("keyspace", "show", "fhir-gp")["patients"] == "nhs"
         assert base.send("GET", "Patient/returned")["meta"]["security"] == LABEL["security"]
+        for each in stored_again:
+            patient = base.send("GET", f"Patient/{each}")
+            assert (patient["link"], patient["deceasedBoolean"]) == (link("kin"), True)
     with check("a second revert leaves what has been lifted since"):
         base.lift("lifted")
         base.unprotect("opened")

@@ -207,8 +207,10 @@ final class Archive {
     var policy: ArchivedPolicy?
     private var archivedPolicy: UInt64?
 
-    init() throws {
-        shard = try Shard()
+    private let name: String
+
+    init(of keyspace: KeyspaceID = .default) throws {
+        (shard, name) = (try Shard(keyspace: keyspace), keyspace.name)
         identity = try AgeIdentity(secret: Bytes(repeating: 7, count: 32))
         key = try SigningKey(seed: Bytes(repeating: 9, count: 32))
         writer = ChainWriter(store: bucket)
@@ -230,7 +232,7 @@ final class Archive {
         let reader = try shard.store.makeReader()
         var (builder, export) = (builder(.point), try reader.exportRows())
         builder.begin(
-            "default", reader.restorePoint, newest: shard.now, metadata: try reader.metadata())
+            name, reader.restorePoint, newest: shard.now, metadata: try reader.metadata())
         while !export.isAtEnd { try await builder.append(try export.nextRows(maxBytes: 200)) }
         try await builder.end(rowCount: export.count, digest: export.digest, agreeing: 1, voters: 1)
         return try builder.finish(cluster: ClusterID(1), covered: shard.now, now: shard.now)
@@ -250,7 +252,7 @@ final class Archive {
         var (builder, export) = (builder(.point), try reader.exportChanges(after: after))
         builder.base = base.link
         builder.begin(
-            "default", reader.restorePoint, after: after, newest: shard.now,
+            name, reader.restorePoint, after: after, newest: shard.now,
             metadata: try reader.metadata())
         while !export.chunks.isEmpty { try await builder.append(export.chunks.removeFirst()) }
         try await builder.end(rowCount: export.count, digest: export.digest, agreeing: 1, voters: 1)
@@ -273,7 +275,7 @@ final class Archive {
         let export = try reader.exportChanges(after: position)
         var builder = builder(.segment)
         builder.begin(
-            "default", reader.restorePoint, after: position, newest: shard.now,
+            name, reader.restorePoint, after: position, newest: shard.now,
             metadata: try reader.metadata())
         for rows in export.chunks { try await builder.append(rows) }
         try await builder.end(rowCount: export.count, digest: export.digest, agreeing: 1, voters: 1)

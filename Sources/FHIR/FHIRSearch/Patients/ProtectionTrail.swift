@@ -8,7 +8,10 @@ import RecordModel
 /// `backup revert` follows the archived versions, and the server continues with the later ones.
 package struct ProtectionTrail: Sendable {
     private let key: Bytes
+    /// The last version that can be read.
     private var previous: Record?
+    /// The last version cannot be read. It has removed nothing, and neither does the write that repairs it.
+    package private(set) var isDamaged: Bool
     private var identity: IdentityRecord
     private var binary: BinaryProtection
     private var setting: Bytes
@@ -19,12 +22,17 @@ package struct ProtectionTrail: Sendable {
     package init(_ key: Bytes, from intended: Record?, after previous: Record?) {
         (self.key, self.previous, setting) = (key, previous, intended?.value ?? [])
         (identity, binary) = (Self.identity(intended), Self.binary(intended))
+        isDamaged = !Self.isReadable(previous)
+    }
+
+    package static func isReadable(_ record: Record?) -> Bool {
+        guard let record, record.key != BasePatients.key else { return true }
+        return record.key.starts(with: BinaryProtection.prefix)
+            ? (try? BinaryProtection(record)) != nil : (try? IdentityRecord(record)) != nil
     }
 
     package var isIdentity: Bool { key.starts(with: IdentityRecord.prefix) }
     package var isBinary: Bool { key.starts(with: BinaryProtection.prefix) }
-    /// The last version is an identity record that no write can read.
-    package var isDamaged: Bool { isIdentity && (try? IdentityRecord(previous)) == nil }
     /// The Patient's or Binary's id.
     package var name: String {
         String(decoding: key.drop { $0 != UInt8(ascii: "/") }.dropFirst(), as: UTF8.self)
@@ -49,9 +57,10 @@ package struct ProtectionTrail: Sendable {
 
     package mutating func take(_ version: RecordVersion, isExcluded: Bool) {
         let new: Record? = version.content
-        defer { previous = new }
+        guard Self.isReadable(new) else { return isDamaged = true }
+        defer { (previous, isDamaged) = (new, false) }
         // A revert brings back no name that the erasure of a Binary has removed.
-        if new == nil, !isExcluded || isBinary && version.isExpunge {
+        if new == nil, version.isExpunge ? !isExcluded || isBinary : !isExcluded && !isDamaged {
             self = ProtectionTrail(key, from: nil, after: nil)
         } else if isBinary {
             take(Self.binary(new), over: Self.binary(previous), isExcluded: isExcluded)
@@ -63,13 +72,22 @@ package struct ProtectionTrail: Sendable {
 
     private mutating func take(_ new: IdentityRecord, over old: IdentityRecord) {
         var facts: JSONObject = identity.facts ?? JSONObject()
-        for member in (old.facts?.members ?? []) + (new.facts?.members ?? [])
-        where old.facts?[member.name] != new.facts?[member.name] {
-            facts[member.name] = new.facts?[member.name]
+        for name in ["link", "deceasedBoolean"] where old.facts?[name] != new.facts?[name] {
+            facts[name] = new.facts?[name] ?? (isDamaged ? facts[name] : nil)
         }
+        // Each label counts by itself, so that a new one does not replace one that an excluded write has hidden.
+        let (had, has): ([JSONValue], [JSONValue]) = (
+            Self.labels(old.facts), Self.labels(new.facts)
+        )
+        var labels: [JSONValue] = Self.labels(facts).filter {
+            isDamaged || has.contains($0) || !had.contains($0)
+        }
+        labels += has.filter { !had.contains($0) && !labels.contains($0) }
+        facts["meta"] = labels.isEmpty ? nil : ["security": .array(labels)]
         if new.facts != nil || identity.facts != nil { identity.facts = facts }
         for names in [\IdentityRecord.replaces, \.numbers, \.claimants] {
-            identity[keyPath: names].subtract(old[keyPath: names].subtracting(new[keyPath: names]))
+            let removed: Set<String> = old[keyPath: names].subtracting(new[keyPath: names])
+            if !isDamaged { identity[keyPath: names].subtract(removed) }
             identity[keyPath: names].formUnion(new[keyPath: names].subtracting(old[keyPath: names]))
         }
     }
@@ -81,7 +99,7 @@ package struct ProtectionTrail: Sendable {
         both.formUnion(new)
         // Only `$unprotect` removes something, or writes the same value again.
         let isOpening: Bool = both != new || old == new
-        guard isExcluded || !isOpening else { return binary = new }
+        guard isExcluded || isDamaged || !isOpening else { return binary = new }
         var added: BinaryProtection = new
         // `$unprotect` also gives an owner, but unlike a letter's link it names no patient.
         if isExcluded, isOpening || new.subjects == old.subjects { added.isOwned = false }
@@ -104,7 +122,10 @@ package struct ProtectionTrail: Sendable {
         return try IdentityChanges.writes(for: [name: .restored(identity)], in: view)
     }
 
-    /// An unreadable version counts as one that has removed everything.
+    private static func labels(_ facts: JSONObject?) -> [JSONValue] {
+        facts?["meta"]?["security"]?.array ?? []
+    }
+
     private static func identity(_ record: Record?) -> IdentityRecord {
         (try? IdentityRecord(record)) ?? IdentityRecord()
     }

@@ -164,11 +164,8 @@ package struct RevertOperation {
         }
         // The dry run after a revert would announce the kept records as changes that it undoes.
         if mergedList == nil { try await plan.announce() }
-        // A recovery's reconciliation has the warnings about the server's keys itself.
-        for harm in plan.harms.sorted()
-        where resolvesExclusions || !harm.hasPrefix(ServerKeys.warningStart) {
-            workspace.warn(harm)
-        }
+        plan.harms.filter { resolvesExclusions || !$0.isReconciled }.map(\.warning).sorted()
+            .forEach(workspace.warn)
         let partial = try plan.partialTransactions()
         if partial > 0 {
             workspace.warn(

@@ -1,5 +1,4 @@
 import FHIRCore
-import FHIRSearch
 import JSON
 import NHSRecords
 import Primitives
@@ -49,42 +48,6 @@ struct SubscriptionVersion {
     }
 }
 
-/// Follows the label `R` or `V` through the versions of a resource, from the first selected one on.
-struct RestrictionTrail {
-    /// The label that the other writers intend.
-    private var intended: (level: Demographics.Confidentiality, coding: JSONValue?)
-    private var current: Demographics.Confidentiality
-    private var isRemoved = false
-
-    var removed: Bytes { isRemoved ? intended.coding?.serialized() ?? [] : [] }
-
-    init(after value: Bytes?) {
-        intended = Self.label(of: value)
-        current = intended.level
-    }
-
-    mutating func take(_ value: Bytes?, isSelected: Bool) {
-        let label = Self.label(of: value)
-        if isSelected {
-            isRemoved = isRemoved || label.level < intended.level
-        } else if label.level != current {
-            (intended, isRemoved) = (label, isRemoved && label.level == intended.level)
-        }
-        current = label.level
-    }
-
-    private static func label(of value: Bytes?) -> (
-        level: Demographics.Confidentiality, coding: JSONValue?
-    ) {
-        let tree = value.flatMap { try? JSONParser.parse($0) }?.object ?? JSONObject()
-        let labels = tree["meta"]?.items("security") ?? []
-        return (
-            .init(restrictionOf: tree),
-            labels.first { $0["code"] == "V" } ?? labels.first { $0["code"] == "R" }
-        )
-    }
-}
-
 extension RevertPlan.Step {
     /// The change that a kept record still needs; nil if there is none.
     mutating func amendment(of live: Record?) throws -> Record? {
@@ -98,24 +61,16 @@ extension RevertPlan.Step {
         return live
     }
 
-    /// Without `cancellations` and with `restriction`; nil if it is so already.
+    /// Without `cancellations` and with `facts`; nil if it is so already.
     mutating func corrected(_ record: Record) throws -> Record? {
         let uncancelled = try withoutCancellations(record)
-        return restricted(uncancelled ?? record) ?? uncancelled
+        return withFacts(uncancelled ?? record) ?? uncancelled
     }
 
-    private func restricted(_ record: Record) -> Record? {
-        guard !restriction.isEmpty, let coding = try? JSONParser.parse(restriction),
-            var tree = (try? JSONParser.parse(record.value))?.object,
-            Demographics.Confidentiality(restrictionOf: tree)
-                < (coding["code"] == "V" ? .veryRestricted : .restricted)
+    private func withFacts(_ record: Record) -> Record? {
+        guard !facts.isEmpty, let stored = (try? JSONParser.parse(record.value))?.object,
+            case let tree = FactTrail.adding(facts, to: stored), tree != stored
         else { return nil }
-        let meta: JSONValue = tree["meta"] ?? [:]
-        // A resource has one confidentiality code.
-        let others = meta.items("security").filter {
-            !["U", "L", "M", "N", "R"].contains($0["code"]?.string)
-        }
-        tree.set("meta", to: meta.with("security", items: [coding] + others), after: "id")
         var record = record
         (record.value, record.checksum) = (JSONValue.object(tree).serialized(), nil)
         return RevertScan.asNewFHIRVersion(record)

@@ -79,6 +79,7 @@ extension RevertPlan {
             $0.key.starts(with: IdentityRecord.prefix)
         }
         try await revertReceipts()
+        if let refusal = protections.refusal { throw refusal }
         (counts, applied, listed) = (done, results, remaining)
     }
 
@@ -140,7 +141,7 @@ extension RevertPlan {
                 done[done.count - 1].action = .keepDuplicate
             }
         }
-        for var step in done where !step.restriction.isEmpty {
+        for var step in done where !step.facts.isEmpty {
             step.action = .restrict
             _ = try await writer.write(step, nil)
         }

@@ -36,7 +36,7 @@ package final class RevertPlan {
     private(set) var written: Set<KeyspaceID> = []
     private var sparedAuthors: Set<String> = []
     /// Warnings of the selected writes that stay in force.
-    private(set) var harms: Set<String> = []
+    private(set) var harms: Set<RevertScan.Harm> = []
     private(set) var phases: Set<Phase> = []
     package internal(set) var counts: [Action: Int] = [:]
     package internal(set) var revertedReceipts = 0
@@ -65,7 +65,7 @@ package final class RevertPlan {
         self.workspace = workspace
         merges = MergeReview(scratch: workspace.scratch)
         standing = StandingForgeries(scratch: workspace.scratch)
-        protections = RevertProtections(workspace: workspace)
+        protections = RevertProtections(scratch: workspace.scratch)
         doubts = ListedKeys(scratch: workspace.scratch)
         units = RevertUnits(selection)
         partial = PartialReverts(scratch: workspace.scratch)
@@ -245,8 +245,10 @@ package final class RevertPlan {
         try protections.add(entry)
         guard !permissions.allows(entry.step(isExact: true)) else { return }
         harms.insert(
-            "excluded writes have changed the protection of patients or Binaries in \(entry.keyspace.whole); to put it back, run this command with the role recovery and write permission on the whole base"
-        )
+            RevertScan.Harm(
+                warning:
+                    "excluded writes have changed the protection of patients or Binaries in \(entry.keyspace.whole); to put it back, run this command with the role recovery and write permission on the whole base"
+            ))
     }
 
     @inline(never) private func addReceipt(_ step: Step) throws {

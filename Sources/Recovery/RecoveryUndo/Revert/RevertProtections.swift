@@ -1,10 +1,12 @@
 import AccessModel
+import BackupRepository
 import FHIRSearch
 import Primitives
 import RecordModel
 import RecoveryRepository
 import RecoveryRestore
 import SpineClient
+import WireProtocol
 
 /// The identity records, protections of Binaries and choices of a base's patients that excluded writes have changed.
 ///
@@ -24,13 +26,13 @@ final class RevertProtections {
 
     /// By identity record: first how its Patient's excluded writes began, and then the entry.
     private let sorted: ExternalSorter
-    private let workspace: Workspace
     private(set) var bases: Set<KeyspaceID> = []
     private(set) var count: Int = 0
+    /// The first record that the cluster did not accept. It fails the revert only at its end, because an intruder could
+    /// otherwise stop the other steps with one write.
+    private(set) var refusal: BackupProblem?
 
-    init(workspace: Workspace) {
-        (sorted, self.workspace) = (ExternalSorter(scratch: workspace.scratch), workspace)
-    }
+    init(scratch: String) { sorted = ExternalSorter(scratch: scratch) }
 
     /// The key whose --prefix covers a protection; nil for any other record.
     static func subject(of key: ArraySlice<UInt8>) -> Bytes? {
@@ -91,17 +93,26 @@ final class RevertProtections {
                 if isWanted(entry), permissions.allows(step) { return step }
             }
             return nil
-        } with: { (step: RevertPlan.Step) -> Bool in
+        } with: { (step: RevertPlan.Step) -> String? in
             do {
                 _ = try await writer.call(step)
-                return true
-            } catch let error as SpineError where error.message.contains("Only a resource") {
-                return false
+                return nil
+            } catch let error as SpineError
+                where error.grpcStatus == EtcdError.precondition("").code
+            {
+                // A member of release 0.5.0 refuses every such step, also one that an operator has done by hand.
+                let live: Record? = try await writer.live(step)
+                let isRight: Bool =
+                    ProtectionTrail.isReadable(live)
+                    && ProtectionTrail(step.key, from: live, after: nil).value
+                        == step.earlier?.value
+                return isRight ? nil : error.message
             }
-        } then: { step, isAccepted in
-            guard !isAccepted else { return }
-            workspace.warn(
-                "a member of release 0.5.0 cannot put back \(String(decoding: step.key, as: UTF8.self)) in \(step.keyspace.whole); run this command again after the upgrade"
+        } then: { step, cause in
+            guard let cause, refusal == nil else { return }
+            refusal = BackupProblem(
+                .refused,
+                "the other records are reverted, but \(String(decoding: step.key, as: UTF8.self).debugDescription) in \(step.keyspace.whole) cannot be put back (\(cause)); correct it with `spinectl put` or `del`, or finish the upgrade from release 0.5.0"
             )
         }
     }

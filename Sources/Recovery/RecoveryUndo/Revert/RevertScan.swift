@@ -22,6 +22,12 @@ final class RevertScan {
 
     private static let runValuesMax = 100_000
 
+    struct Harm: Hashable {
+        var warning: String
+        /// A reconciliation gives the same warning.
+        var isReconciled: Bool = false
+    }
+
     /// What the versions of one key have shown so far.
     private struct History {
         var previous: RowView?
@@ -45,7 +51,9 @@ final class RevertScan {
         var forged: [Bytes] = []
         var cancellations: Set<String> = []
         var builtOn: [Bytes] = []
-        var restriction: RestrictionTrail?
+        var facts: FactTrail?
+        /// Of a record of `RevertProtections`: the last readable version before the first selected one.
+        var readable: RowView?
         /// Of a record of `RevertProtections`, from its first selected version on.
         var protection: (trail: ProtectionTrail, mayBeRepair: Bool)?
         var hasForgedOrder = false
@@ -71,12 +79,14 @@ final class RevertScan {
     /// The authors of the versions that stay only because they are marked as a revert's.
     private(set) var sparedAuthors: Set<String> = []
     /// What selected writes have done to the server's own keys, which a revert leaves.
-    private(set) var harms: Set<String> = []
+    private(set) var harms: Set<Harm> = []
 
     /// By the Subscription's id, the base URL in its cursor. Cursors precede resources in key order.
     private var bases: [Bytes: String] = [:]
     /// By the Patient's key, the facts that its identity record had before a selected write. Those records come first too.
     private var facts: [Bytes: Bytes] = [:]
+    /// By the Patient's key, the selected versions of its identity record that differ from the intended facts.
+    private var losses: [Bytes: [(revision: Revision, intended: Bytes, left: Bytes?)]] = [:]
     private let cursor: RowCursor
     private let keyspace: KeyspaceID
     private let undone: RevertSelection
@@ -129,15 +139,17 @@ final class RevertScan {
         let keys: [Bytes?] = [Bytes(newest.key), RevertProtections.subject(of: newest.key)]
         guard keys.contains(where: { $0?.starts(with: selection.prefix) == true }) else {
             harms.insert(
-                "excluded writes have changed the protection of patients or Binaries in \(keyspace.whole) outside --prefix, which this revert leaves"
-            )
+                Harm(
+                    warning:
+                        "excluded writes have changed the protection of patients or Binaries in \(keyspace.whole) outside --prefix, which this revert leaves"
+                ))
             return
         }
         try protection?(
             RevertProtections.Entry(
                 keyspace: keyspace, key: Bytes(newest.key), value: trail.value,
                 withAdditions: trail.valueWithAdditions, revision: newest.modRevision.rawValue,
-                mayBeRepair: mayBeRepair, isDamaged: trail.isDamaged))
+                mayBeRepair: mayBeRepair, isDamaged: trail.isIdentity && trail.isDamaged))
     }
 
     private func has(_ prefix: String, _ row: RowView) -> Bool {
@@ -161,7 +173,7 @@ final class RevertScan {
         if isSelected, ServerKeys.contains(row.key, in: keyspace),
             let harm = ServerKeys.warning(of: try row.decoded(), in: keyspace.whole)
         {
-            harms.insert(harm)
+            harms.insert(Harm(warning: harm, isReconciled: true))
         }
         var resumesRun = false
         if isLater { try later?(row, previous) } else { history.atStart = row }
@@ -172,11 +184,11 @@ final class RevertScan {
             resumesRun =
                 try history.values.contains(value.hashValue)
                 && value != history.before?.record()?.value
-            // An honest version that has got its label back may equal an excluded one.
+            // An honest version that has got its facts back may equal an excluded one.
             if resumesRun, !history.isInRun, let kept = try previous?.record() {
                 var step = RevertPlan.Step(
                     keyspace: keyspace, key: kept.key, action: .restrict, expected: 0)
-                step.restriction = history.restriction?.removed ?? []
+                step.facts = history.facts?.removed ?? []
                 resumesRun = try step.corrected(kept)?.value != value || value == nil
             }
             isSelected = resumesRun
@@ -196,17 +208,11 @@ final class RevertScan {
                 history.suspect = (row, previous)
             }
         }
-        if keyspace.isFHIR, isSelected, history.restriction == nil {
-            let before: Record? = try previous?.record()
-            history.restriction = RestrictionTrail(after: before?.value ?? facts[Bytes(row.key)])
-            if let subject = RevertProtections.subject(of: row.key) {
-                let trail = ProtectionTrail(Bytes(row.key), from: before, after: before)
-                history.protection = (trail, before == nil && row.actor == nil)
-                facts[subject] = trail.facts.map { JSONValue.object($0).serialized() }
-            }
+        if has("$", row) {
+            try followProtection(row, after: previous, isSelected: isSelected, in: &history)
+        } else if keyspace.isFHIR {
+            try followFacts(row, after: previous, isSelected: isSelected, in: &history)
         }
-        try history.protection?.trail.take(row.decoded(), isExcluded: isSelected)
-        history.restriction?.take(try row.record()?.value, isSelected: isSelected)
         let endsLease =
             history.isInRun && row.isDeletion && !row.isExpunge && previous?.lease != LeaseID.none
         if isSelected, !history.isInRun, !resumesRun {
@@ -251,6 +257,64 @@ final class RevertScan {
         if has("Task/eps-", row) { try noteSteps(of: row, after: previous, in: &history) }
     }
 
+    private func followProtection(
+        _ row: RowView, after previous: RowView?, isSelected: Bool, in history: inout History
+    ) throws {
+        guard let subject = RevertProtections.subject(of: row.key) else { return }
+        let key = Bytes(row.key)
+        if history.protection == nil, let previous,
+            ProtectionTrail.isReadable(try previous.record())
+        {
+            history.readable = previous
+        }
+        if isSelected, history.protection == nil {
+            let before: Record? = try history.readable?.record()
+            var trail = ProtectionTrail(key, from: before, after: before)
+            if let previous, previous.modRevision != history.readable?.modRevision {
+                trail.take(try previous.decoded(), isExcluded: false)
+                if history.readable == nil {
+                    harms.insert(
+                        Harm(
+                            warning:
+                                "the backups have no readable version of \(String(decoding: key, as: UTF8.self).debugDescription) in \(keyspace.whole) from before the excluded writes; find its protection in a restore of an earlier backup"
+                        ))
+                }
+            }
+            history.protection = (trail, previous == nil && row.actor == nil)
+            facts[subject] = trail.facts.map { JSONValue.object($0).serialized() }
+        }
+        try history.protection?.trail.take(row.decoded(), isExcluded: isSelected)
+        guard isSelected, let intended = history.protection?.trail.facts,
+            case let left = ProtectionTrail(key, from: try row.record(), after: nil).facts,
+            left != intended
+        else { return }
+        losses[subject, default: []].append(
+            (
+                row.modRevision, JSONValue.object(intended).serialized(),
+                left.map { JSONValue.object($0).serialized() }
+            ))
+    }
+
+    private func followFacts(
+        _ row: RowView, after previous: RowView?, isSelected: Bool, in history: inout History
+    ) throws {
+        let isPatient: Bool = has("Patient/", row)
+        if isSelected, history.facts == nil {
+            history.facts = FactTrail(
+                after: try previous?.record()?.value ?? facts[Bytes(row.key)], isPatient: isPatient)
+        }
+        // A Patient that is stored again inherits nothing that a key-value write has taken from its identity record.
+        if isPatient, previous?.isDeletion != false, !losses.isEmpty {
+            for loss in losses[Bytes(row.key)] ?? []
+            where loss.revision > previous?.modRevision ?? .none && loss.revision < row.modRevision
+            {
+                history.facts = history.facts ?? FactTrail(after: loss.intended, isPatient: true)
+                history.facts?.take(loss.left, isSelected: true)
+            }
+        }
+        history.facts?.take(try row.record()?.value, isSelected: isSelected)
+    }
+
     private func noteSteps(of row: RowView, after previous: RowView?, in history: inout History)
         throws
     {
@@ -276,7 +340,16 @@ final class RevertScan {
     }
 
     private func step(_ history: History) throws -> RevertPlan.Step? {
-        guard let last = history.last, let newest = history.previous else { return nil }
+        guard let newest = history.previous else { return nil }
+        guard let last = history.last else {
+            guard let facts = history.facts?.removed, !facts.isEmpty, !newest.isDeletion,
+                newest.key.starts(with: selection.prefix)
+            else { return nil }
+            let revision: Int64 = newest.modRevision.rawValue
+            return RevertPlan.Step(
+                keyspace: keyspace, key: Bytes(newest.key), action: .keepChangedLater,
+                expected: revision, facts: facts, archived: revision...revision)
+        }
         let isOutside = !last.key.starts(with: selection.prefix)
         // Other keys that start with `$` are the FHIR layer's own, such as delivery positions and export jobs.
         // Unique parameters are in force only while `$unique` exists.
@@ -338,7 +411,7 @@ final class RevertScan {
             isOutside: isOutside, run: history.run, forged: history.forged,
             archived: last.modRevision.rawValue...max(last.modRevision, newest.modRevision).rawValue
         )
-        (step.builtOn, step.restriction) = (history.builtOn, history.restriction?.removed ?? [])
+        (step.builtOn, step.facts) = (history.builtOn, history.facts?.removed ?? [])
         if history.isBuiltOnByClient { step.newest = Bytes(newest.encoded) }
         // An honest step may lie between two forged ones.
         if let earlier, let amended = try step.corrected(earlier) {

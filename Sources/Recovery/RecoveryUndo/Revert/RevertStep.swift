@@ -24,7 +24,7 @@ extension RevertPlan {
         case switchOff
         /// Take the period's cancellations out of a prescription that has had other steps since.
         case uncancel
-        /// Give a kept resource the label `R` or `V` that the period's writes removed.
+        /// Give a kept resource the label, or a kept Patient the other facts, that the period's writes removed.
         case restrict
         /// Another record of its unit is kept, or is not selected. See `RevertUnits`.
         case keepTransaction
@@ -84,8 +84,8 @@ extension RevertPlan {
         var base = ""
         /// A suspect Subscription or a receipt that the selection does not cover.
         var isOutside = false
-        /// The coding, in JSON, of a label `R` or `V` that a selected write removed; empty if none did.
-        var restriction: Bytes = []
+        /// `FactTrail.removed`.
+        var facts: Bytes = []
         /// Steps with the same one are written in one transaction.
         var unit: Int?
         /// Why a person must check the record; empty if the action says it all.
@@ -202,7 +202,7 @@ extension RevertPlan.Step {
         }
         writer.writeLengthPrefixed(row)
         writer.writeLengthPrefixed(isOfSubscription ? undone ?? [] : [])
-        writer.writeLengthPrefixed(restriction)
+        writer.writeLengthPrefixed(facts)
         for revision in revisions { writer.write(revision) }
         return writer.bytes
     }
@@ -226,7 +226,7 @@ extension RevertPlan.Step {
             needsNewPrescription: flags & 1 != 0, base: texts[1], isOutside: flags & 2 != 0)
         note = texts[3]
         unit = numbers[2] < 0 ? nil : Int(numbers[2])
-        restriction = Bytes(try reader.readLengthPrefixed("label"))
+        facts = Bytes(try reader.readLengthPrefixed("facts"))
         while reader.remaining > 0 { revisions.append(try reader.read(Int64.self, "revision")) }
     }
 }

@@ -26,7 +26,7 @@ final class RevertWriter: Sendable {
         return client
     }
 
-    private func live(_ step: Step) async throws -> Record? {
+    func live(_ step: Step) async throws -> Record? {
         try await client(step.keyspace).liveRecord(step.key)
     }
 
