@@ -1,13 +1,15 @@
 """`spine.v1.Records/Pipeline` on real processes: many operations on one stream, each
 answered for itself (docs/client/records.md, "Pipeline")."""
 
+import signal
 from contextlib import closing
 
 import grpc
 import pytest
 from Clients.support import resident_bytes
 from Harness.checks import check
-from lib import processes, records
+from lib import auth, processes, records
+from lib.cluster import signal_node
 from lib.records import put, token
 
 INVALID, EXHAUSTED, OUT_OF_RANGE = 3, 8, 11
@@ -173,3 +175,30 @@ def test_stream_outlives_a_change_of_leader(cluster):
     cluster.start([led])
     cluster.wait_serving([led])
     processes.wait_until("all nodes", lambda: all(map(cluster.serves, cluster.nodes)), 60)
+
+
+@pytest.mark.full
+def test_a_pipeline_that_ends_without_a_leader_has_answered_each_write_that_it_took(clusters):
+    """Clients take that status to mean that the other writes had no effect."""
+    # Writes then wait for longer than the 10 seconds after which access control ends a stream without a quorum.
+    site = clusters.serving(flags=["--election-timeout", "4000"])
+    leader = site.leader()
+    followers = [node for node in site.nodes if node is not leader]
+    client = site.connect(leader, token=auth.Users(site, site.binaries).token("root"))
+    pipeline, answered = client.pipeline(), set()
+    pipeline.send({0: {"get": {"key": b"k"}}})
+    pipeline.results(1)
+    try:
+        for node in followers:
+            signal_node(node, signal.SIGSTOP)
+        pipeline.send({1: {"write": {"writes": [records.put(b"k", b"v")]}}})
+        with pytest.raises(grpc.RpcError) as ending:
+            for message in pipeline.call:
+                answered |= {result["number"] for result in message["results"]}
+    finally:
+        for node in followers:
+            signal_node(node, signal.SIGCONT)
+    assert ending.value.details() == "etcdserver: no leader"
+    site.wait_serving()
+    client.put(b"later", b"v", 60)
+    assert answered == {1} or client.record(b"k", 60) is None

@@ -31,7 +31,7 @@ GRPC_INTRODUCTION = f"""# gRPC API
 
 Every member serves these services on its client port. The metadata `spine-keyspace` selects a keyspace (default:
 `default`), and `token` carries the token from `Auth.Authenticate`. See also [roles](../security.md#roles), the
-[differences from etcd](../divergence.md) and the [command line](cli.md).
+[differences from etcd](../divergence.md), the [command line](cli.md), and [Python, JSON and `grpcurl`](../client/other-languages.md).
 
 Each service links to the proto file that defines its messages. [Those of `Records`](#messages-of-records), the API for
 applications, are also listed here. `{COMMAND} .build/bin` generates this page from the proto files."""

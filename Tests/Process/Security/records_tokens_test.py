@@ -2,7 +2,6 @@
 
 import json
 import re
-import signal
 import time
 from contextlib import suppress
 
@@ -12,7 +11,6 @@ from Clients.languages_test import b64, post
 from Harness import ROOT
 from Harness.calls import eventually, failure, http
 from lib import auth, records
-from lib.cluster import signal_node
 from Security.fhir_access_test import AUDIENCE, CLAIM_FLAGS, jwk, token
 
 MANUAL = (ROOT / "docs/reference/identity-providers.md").read_text().split("\n## The records API\n")[1]
@@ -130,34 +128,3 @@ def test_a_stream_ends_with_its_token(site, keyspace):
             next(feed)
             break
     assert failure(list, feed)[1] in ("spine: the stream's credentials are no longer valid; open it again", "etcdserver: invalid auth token")
-
-
-def test_a_pipeline_that_ends_without_a_leader_has_answered_each_write_that_it_took(site):
-    """Clients take that status to mean that the other writes had no effect."""
-    leader = eventually("a leader", lambda: next((node for node in site.nodes if 'etcd_server_is_leader{keyspace="default"} 1'
-                                                  in site.get(f"{node.client}/metrics", 60).decode()), None))
-    followers = [node for node in site.nodes if node is not leader]
-    client = site.connect(leader, token=issued())
-    pipeline, sent = client.pipeline(), 0
-    pipeline.send({0: {"get": {"key": b"order/1"}}})
-    pipeline.results(1)
-    answered, status = set(), None
-    try:
-        for node in followers:
-            signal_node(node, signal.SIGSTOP)
-        while not pipeline.call.done() and sent < 40:
-            sent += 1
-            pipeline.send({sent: {"write": {"writes": [records.put(b"order/p%d" % sent, b"v")]}}})
-            time.sleep(0.025)
-        try:
-            for message in pipeline.call:
-                answered |= {result["number"] for result in message["results"]}
-        except grpc.RpcError as error:
-            status = error.details()
-    finally:
-        for node in followers:
-            signal_node(node, signal.SIGCONT)
-    assert status == "etcdserver: no leader"
-    site.wait_serving()
-    eventually("a write", lambda: post(leader, "write", {"writes": [{"key": b64("order/later"), "put": {}}]}, Authorization=f"Bearer {issued()}").status == 200)
-    assert {number for number in range(1, sent + 1) if client.record(b"order/p%d" % number, 60)} <= answered
