@@ -76,6 +76,7 @@ SEEDS = {
         "Observation?component-code-value-quantity=sys$gt1e2",
         "Observation?subject:Patient.organization.name=beck&_include:iterate=*",
         "Observation?date=lt2024-06-01T10:00:00+01:00&_lastUpdated=gt2024",
+        "http://h/fhir/Media/m/_history/1/%24content?sha256=" + "ab" * 32,
         "RiskAssessment?probability=0.10",
         "Location?near=53.8|-1.55|10|km",
         "Questionnaire?url:below=http://q.example/forms",

@@ -20,6 +20,11 @@ enum SearchFuzzer {
 
     /// - Returns: the number of matches, or nil if the query is rejected.
     static func run(_ bytes: [UInt8]) throws -> Int? {
+        if let link = ContentLink(String(decoding: bytes, as: UTF8.self)) {
+            let plain = "\(link.target.type)/\(link.target.id)/$content?sha256=\(link.digest)"
+            precondition(
+                ContentLink(plain)?.target.key == link.target.key, "A link has no plain form")
+        }
         let (type, query) = split(bytes[...], at: "?")
         guard ResourceType.all.contains(text(type)) else { return nil }
         let items = query.split(separator: UInt8(ascii: "&")).map {

@@ -1,3 +1,4 @@
+import FHIRCore
 import JSON
 import Primitives
 import RecordModel

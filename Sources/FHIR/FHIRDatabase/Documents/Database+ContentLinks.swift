@@ -2,34 +2,9 @@ import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
-import Primitives
 import RecordModel
 
-/// A URL of `$content`, in any form that a client may have given it.
-package struct ContentLink: Equatable, Sendable {
-    let target: ResourceURL
-    /// The content's SHA-256 in hexadecimal.
-    package let digest: String
-
-    package init?(_ text: String) {
-        guard let mark = text.utf8.firstIndex(of: UInt8(ascii: "?")),
-            let url = ResourceURL(text),
-            text[..<mark].hasSuffix("$content") || text[..<mark].hasSuffix("%24content"),
-            let item = text.utf8[mark...].dropFirst().prefix(while: { $0 != UInt8(ascii: "#") })
-                .split(separator: UInt8(ascii: "&"))
-                .first(where: { $0.starts(with: "sha256=".utf8) }),
-            let bytes = Hex.decode(String(decoding: item.dropFirst(7), as: UTF8.self)),
-            bytes.count == 32
-        else { return nil }
-        (target, digest) = (url, Hex.encode(bytes))
-    }
-
-    /// Whether a page of this base may have given it in place of content. Any other link is an ordinary URL.
-    func isStandIn(under bases: [String]) -> Bool {
-        target.version != nil && target.isLocal(to: bases)
-    }
-}
-
+/// Follows links to `$content` with the rights of the caller.
 extension Database {
     /// Every URL and path under which a link may name this base.
     func linkBases(_ base: String) -> [String] {
