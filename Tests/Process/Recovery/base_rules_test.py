@@ -5,6 +5,7 @@ import json
 import pytest
 from Harness.checks import check
 from Keyspaces.fhir_bases_test import at, expect, served, url
+from Keyspaces.mirror_test import Mirror
 from Security.fhir_access_test import jwk, token
 
 pytestmark = pytest.mark.full
@@ -25,8 +26,8 @@ def put(node, base, resource, organisation, scope="system/*.cruds"):
     return served(lambda: at(node, base, bearer).put(f"{resource['resourceType']}/{resource['id']}", resource))
 
 
-def assert_rules(cluster, base):
-    for node in cluster.nodes:
+def assert_rules(cluster, base, without=None):
+    for node in (each for each in cluster.nodes if each is not without):
         assert URL in str(expect(422, put(node, base, {"resourceType": "Basic", "id": "bare", "code": {"text": "Note"}}, "A1")))
         assert "another organisation" in str(expect(403, put(node, base, NOTE, "B2")))
         expect(200, put(node, base, NOTE, "A1"))
@@ -38,7 +39,8 @@ def test_the_rules_hold_at_every_member_and_in_each_copy(site):
     audiences = ", ".join(f"{base}: spine" for base in (*BASES, "fhir-one-past", "fhir-parts-past", "fhir-moved"))
     issuers.write_text(f"staff:\n  issuer: urn:staff\n  jwks: {keys}\n  audiences: {{{audiences}}}\n"
                        "  claims: {organisation: org}\n  allow: system/*.cruds spine/override\n")
-    cluster = site.cluster(nodes=3, flags=["--fhir-issuers-file", issuers])
+    flags = ["--fhir-issuers-file", issuers]
+    cluster = site.cluster(nodes=3, flags=flags)
     for base, words in zip(BASES, ([], ["--partitions", 2]), strict=True):
         with check(f"every member of {base} enforces a new guide at once"):
             cluster.ok("keyspace", "create", base, "--replicas", 3, *words)
@@ -62,11 +64,27 @@ def test_the_rules_hold_at_every_member_and_in_each_copy(site):
         for base in BASES:
             cluster.ok("backup", "restore", point, *site.identity, "--keyspace", base, "--as", f"{base}-past")
             assert_rules(cluster, f"{base}-past")
+    with check("an offline restore"), site.restored(point, flags=flags) as restored:
+        for base in BASES:
+            assert_rules(restored, base)
+    with check("a failover of each leader"):
+        for node in cluster.nodes:
+            cluster.kill([node])
+            for base in BASES:
+                assert_rules(cluster, base, without=node)
+            cluster.serve([node])
+    with check("a mirror"):
+        target = site.cluster(flags=flags)
+        target.ok("keyspace", "create", "fhir-one", "--replicas", 1)
+        mirror = Mirror(cluster, target, "--keyspace", "fhir-one")
+        mirror.ok("start", "--until-caught-up")
+        mirror.ok("cutover")
+        assert_rules(target, "fhir-one")
     with check("a move into partitions"):
-        cluster.ok("keyspace", "partition", "fhir-one", "--into", "fhir-moved", "--partitions", 2, "--replicas", 1)
+        cluster.ok("keyspace", "partition", "fhir-one-past", "--into", "fhir-moved", "--partitions", 2, "--replicas", 1)
         assert_rules(cluster, "fhir-moved")
     with check("no member enforces a retired guide"):
-        for base in ("fhir-one-past", "fhir-parts"):
+        for base in ("fhir-moved", "fhir-parts"):
             expect(200, put(cluster.nodes[0], base, GUIDE | {"status": "retired"}, None, "system/*.cruds spine/override"))
             for node in cluster.nodes:
                 expect(200, put(node, base, {key: value for key, value in NOTE.items() if key != "created"}, "B2"))

@@ -35,9 +35,9 @@ class Site:
         return Path(shutil.copytree(repository, self.path("copy")))
 
     @contextmanager
-    def restored(self, source, *words, nodes=1, ctl=None):
+    def restored(self, source, *words, nodes=1, ctl=None, **options):
         """A cluster that was restored offline."""
-        cluster = self.clusters.new(nodes=nodes)
+        cluster = self.clusters.new(nodes=nodes, **options)
         directories = [word for node in cluster.nodes for word in ("--data-dir", node.data)]
         (ctl or self.ctl).json("backup", "restore", source, *self.identity, *words, *directories)
         cluster.start()
