@@ -62,8 +62,9 @@ def test_the_protection_returns(clusters, tool, name):
     scene = base.scene
     base.ctl("keyspace", "create", "fhir-gp", "--replicas", 1, *(["--partitions", 2] if name == attack.PARTITIONED else []))
     base.ctl("role", "add", "spine/override")
-    base.ctl("user", "grant-role", INTRUDER, "spine/override")
-    restricted = ["lifted", "twice", "returned", "cleared", "dropped", "garbled", "blanked"]
+    for user in (INTRUDER, attack.CLERK):
+        base.ctl("user", "grant-role", user, "spine/override")
+    restricted = ["lifted", "twice", "returned", "cleared", "dropped", "garbled", "blanked", "spoilt"]
     for each in restricted:
         base.store(each, meta=LABEL)
     base.store("alive", meta=LABEL)
@@ -97,7 +98,8 @@ def test_the_protection_returns(clusters, tool, name):
         for each in ("opened", "freed", "unowned"):
             base.unprotect(each)
         for key, words in (("$identity/dropped", ["del"]), ("$identity/alive", ["del"]), ("$binary/removed", ["del"]),
-                           ("$identity/garbled", ["put", "x"]), ("$identity/blanked", ["put", "{}"]), ("$identity/forgotten", ["del"])):
+                           ("$identity/garbled", ["put", "x"]), ("$identity/blanked", ["put", "{}"]), ("$identity/forgotten", ["del"]),
+                           ("$identity/spoilt", ["put", json.dumps({"patient": {"meta": LABEL, "deceasedBoolean": True}})])):
             # A partitioned base takes no key-value write.
             if name != attack.PARTITIONED:
                 base.ctl(words[0], key, *words[1:], "--keyspace", name)
@@ -107,7 +109,7 @@ def test_the_protection_returns(clusters, tool, name):
         for each in ("returned", *stored_again):
             base.store(each)
         if name != attack.PARTITIONED:
-            base.ctl("put", "$identity/blanked", "x", "--keyspace", name)
+            base.ctl("put", "$identity/spoilt", "x", "--keyspace", name)
         base.store("cleared", meta=LABEL)
         base.lift("cleared")
         base.unprotect("freed")

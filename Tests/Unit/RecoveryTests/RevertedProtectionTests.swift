@@ -87,7 +87,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("ann identity Rmd,eve identity 0,ann identity ?", "Rmd"),
+        ("ann identity Rmd,eve identity md,ann identity ?", "Rmd"),
         ("ann identity Rmd,ann identity ?,eve identity 0", "Rmd"),
         ("ann identity Rm,eve identity Rmd,ann identity ?,ann identity Rmd", "Rm"),
         ("ann identity Rmd,eve identity ?,ann identity 0", "Rmd"),
