@@ -102,7 +102,7 @@ extension Evaluator {
                     case .equal, .notEqual, .equivalent, .notEquivalent, .in, .contains:
                         a.hasComparator != b.hasComparator && orders.contains(0)
                     case _ where operation.precedence == Operator.less.precedence:
-                        try !orders.isEmpty && operation.compare(a, b) == nil
+                        try operation.compare(a, b) == nil && !orders.isEmpty
                     default: true
                     }
                 if isOpen { throw .undecided(operation.label) }

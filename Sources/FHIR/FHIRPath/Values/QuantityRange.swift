@@ -1,3 +1,5 @@
+import JSON
+
 /// The values that a quantity may stand for. With a comparator, such as "<15 mL/min", there are many (R4 `Quantity.comparator`).
 struct QuantityRange {
     let limit: Quantity
