@@ -7,6 +7,7 @@ import RecordModel
 /// after a revert. It shares no code with the revert's `ProtectionTrail`.
 struct ProtectionHistory {
     private static let ownerless: String = "the absence of an owner"
+    private static let merge: String = "a merge"
     private static let restriction: String = "a restriction"
     private static let strictness: String = "the label V"
 
@@ -15,6 +16,8 @@ struct ProtectionHistory {
     private var intended: Set<String> = []
     /// The last version that can be read.
     private var readable: Record?
+    /// The Patient into which the other writers have last merged this one.
+    private var survivor: String?
     private var isDamaged: Bool = false
     private(set) var lastExcluded: RecordVersion?
 
@@ -34,7 +37,14 @@ struct ProtectionHistory {
     /// nil if the last version has all that it should have.
     var verdict: (kind: Account.Kind, note: String)? {
         guard !isDamaged else { return (.unaccounted, "it cannot be read") }
-        let lost: [String] = intended.subtracting(protections(readable) ?? []).sorted()
+        var present: Set<String> = protections(readable) ?? []
+        // The two have been merged in the other direction since.
+        if let survivor,
+            Self.tree(readable)?["replaces"]?.array?.contains(.string(survivor)) == true
+        {
+            present.insert(Self.merge)
+        }
+        let lost: [String] = intended.subtracting(present).sorted()
         guard !lost.isEmpty else { return nil }
         // A letter that the revert has brought back may own the Binary.
         return (
@@ -70,6 +80,8 @@ struct ProtectionHistory {
         {
             return
         }
+        survivor =
+            Self.tree(record)?["patient"]?.object.flatMap(PatientIdentity.successor) ?? survivor
         let removed: Set<String> = isDamaged ? [] : old.subtracting(new)
         // `$unprotect` and `keyspace set` count even if an excluded write has already given the same value.
         let isUnprotect: Bool =
@@ -80,6 +92,10 @@ struct ProtectionHistory {
         if removed.contains(Self.restriction) { intended.remove(Self.strictness) }
         if !new.contains(Self.ownerless) { intended.remove(Self.ownerless) }
         intended.formUnion(new.subtracting(old))
+    }
+
+    private static func tree(_ record: Record?) -> JSONObject? {
+        record.flatMap { try? JSONParser.parse($0.value) }?.object
     }
 
     /// In words; nil if the record cannot be read.
@@ -96,11 +112,11 @@ struct ProtectionHistory {
                 found["the patient \(name)"] = true
             }
         } else if let record {
-            guard let tree = (try? JSONParser.parse(record.value))?.object else { return nil }
+            guard let tree = Self.tree(record) else { return nil }
             let patient: JSONObject = tree["patient"]?.object ?? JSONObject()
             label = .init(restrictionOf: patient)
             found["the label REDACTED"] = Demographics.Confidentiality(patient) == .invalidated
-            found["a merge"] = PatientIdentity.successorLink(in: patient) != nil
+            found[Self.merge] = PatientIdentity.successorLink(in: patient) != nil
             found["a death"] = PatientIdentity.isDead(patient)
         }
         found[Self.restriction] = label > .unrestricted

@@ -143,3 +143,39 @@ def test_the_protection_returns(clusters, tool, name):
         assert base.send("GET", "Patient/returned")["meta"]["security"] == LABEL["security"]
     with check("a forged death and merge bind no later write"):
         base.store("forged")
+
+
+@pytest.mark.parametrize(("tool", "name"), [("revert", "fhir"), ("recover", attack.PARTITIONED)])
+def test_a_merge_that_returns_makes_no_cycle(clusters, tool, name):
+    base = Base(clusters, name)
+    scene = base.scene
+
+    def operate(operation, pair, source, target):
+        base.send("POST", f"Patient/${operation}?source-patient=Patient/{pair}-{source}&target-patient=Patient/{pair}-{target}")
+
+    pairs = ("restored", "kept", "forged", "both")
+    for pair in pairs:
+        base.store(f"{pair}-b")
+        base.store(f"{pair}-a", link=link(f"{pair}-b"), deceasedBoolean=True)
+    start = now()
+    with scene.acting(INTRUDER, is_forged=True):
+        for pair in pairs:
+            operate("unmerge", pair, "a", "b")
+            base.store(f"{pair}-a")
+        for pair in ("forged", "both"):
+            base.store(f"{pair}-b", link=link(f"{pair}-a"))
+    end = now()
+    with scene.acting(attack.CLERK):
+        for pair in ("kept", "both"):
+            base.store(f"{pair}-a", active=True)
+        for pair in ("restored", "kept"):
+            base.store(f"{pair}-b", link=link(f"{pair}-a"))
+    wait_archived(scene.team, base.cluster)
+    if tool == "revert":
+        listed = scene.team.json("backup", "revert", *scene.trust, "--from", start, "--to", end, "--actor", INTRUDER, *endpoints(base.cluster))
+        assert {"keyspace": name, "key": "Patient/restored-a", "action": "keep: duplicate"} in listed["records"]
+    else:
+        scene.recover("revert", clusters.folder / "incident", scene.exclusions)
+    patients = {f"{pair}-{each}": base.send("GET", f"Patient/{pair}-{each}") for pair in pairs for each in "ab"}
+    assert {key for key, patient in patients.items() if "link" in patient} == {"restored-b", "kept-b", "forged-a", "both-a"}
+    assert all(patients[f"{pair}-a"]["deceasedBoolean"] for pair in pairs)

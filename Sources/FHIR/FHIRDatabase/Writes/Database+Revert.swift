@@ -141,8 +141,38 @@ extension Database {
         return result
     }
 
-    /// nil for a duplicate.
+    /// Whether a merge would return whose survivor has since been merged into the Patient. Both would count as invalidated.
+    private func closesCycle(_ step: Reversion) async throws(FHIRFailure) -> Bool {
+        var links: [String: String?] = [:]
+        for name in (step.vacating + step.writes.deletions).compactMap(ResourceKey.init)
+        where name.type == "Patient" {
+            links[name.id] = .some(nil)
+        }
+        for patient in step.writes.resources where patient.type == "Patient" {
+            links[patient.id] = .some(PatientIdentity.successor(of: patient.tree))
+        }
+        let merged: [String] = links.filter { $0.value != nil }.map(\.key)
+        guard !merged.isEmpty else { return false }
+        return try await asServer(.writeCheck).passingHolds.withView { [links] view in
+            func stored(_ id: String) throws -> String? {
+                let record: Record? = try view.record(KeptResource.key("Patient", id))
+                return record.flatMap { try? JSONParser.parse($0.value) }?.object.flatMap(
+                    PatientIdentity.successor)
+            }
+            for id in merged where try stored(id) != links[id] ?? nil {
+                var next: String? = id
+                for _ in 0...PatientIdentity.linksMax {
+                    next = try next.flatMap { try links[$0] ?? stored($0) }
+                    if next == id { return true }
+                }
+            }
+            return false
+        }
+    }
+
+    /// nil for a duplicate, and for a merge that would close a cycle.
     private func uniqueness(of step: Reversion) async throws(FHIRFailure) -> Uniqueness? {
+        guard try await !closesCycle(step) else { return nil }
         let rule = UniquenessRule(db: unscreened, vacating: step.vacating)
         do { return try await rule.check(step.writes) } catch {
             guard error.code == .duplicate else { throw error }

@@ -110,6 +110,12 @@ struct FactTrail {
         }
     }
 
+    /// nil if the `removed` facts have no link.
+    static func withoutLink(_ removed: Bytes) -> Bytes? {
+        guard let facts = tree(removed), facts[Fact.link.rawValue] != nil else { return nil }
+        return JSONValue.object(facts).with(Fact.link.rawValue, nil).serialized()
+    }
+
     private static func tree(_ value: Bytes?) -> JSONObject? {
         value.flatMap { try? JSONParser.parse($0) }?.object
     }

@@ -71,6 +71,16 @@ extension RevertPlan {
         for (_, own) in Dictionary(grouping: blocked, by: \.keyspace.whole) {
             try await unblock(own).forEach(finish)
         }
+        // An excluded merge in the other direction may have stood in the way until now.
+        let amended = try steps.cursor()
+        try await Self.process {
+            try amended.nextStep {
+                $0.action == .restrict && FactTrail.withoutLink($0.facts) != nil
+            }
+        } with: { [writer] in
+            try await writer.write($0, nil)
+        } then: { _, _ in
+        }
         let finished: Int = done.values.reduce(0, +)
         precondition(
             finished == steps.count, "the revert took \(finished) of its \(steps.count) steps")

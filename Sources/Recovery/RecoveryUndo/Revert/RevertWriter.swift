@@ -163,6 +163,11 @@ final class RevertWriter: Sendable {
             }
             let response = try await call(sent, vacating: vacating)
             if response.duplicate {
+                // The other facts return even if the merge would close a cycle.
+                if isAmendment, let others = FactTrail.withoutLink(start.facts) {
+                    start.facts = others
+                    continue
+                }
                 guard !step.isOfSubscription else {
                     start.action = .keepChangedLater
                     continue
