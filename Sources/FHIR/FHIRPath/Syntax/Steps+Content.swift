@@ -1,3 +1,6 @@
+import FHIRSchema
+import JSON
+
 /// Tells from an expression's form whether it needs the content of a Binary or an Attachment, which a record may keep in
 /// the document bucket.
 extension Steps {
