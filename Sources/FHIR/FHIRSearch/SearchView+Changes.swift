@@ -1,4 +1,6 @@
 import FHIRCore
+import FHIRPath
+import FHIRSchema
 import FHIRValidation
 import JSON
 import Primitives

@@ -1,6 +1,7 @@
 import FHIRSearch
 import Primitives
 import RecordModel
+import RecordStore
 
 /// Follows the links in all partitions and in the registry's base.
 extension ChangeReader {

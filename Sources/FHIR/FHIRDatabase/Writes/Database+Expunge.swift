@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRCore
 import FHIRSearch
 import Primitives
 import RecordModel
