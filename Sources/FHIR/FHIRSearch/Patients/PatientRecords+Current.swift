@@ -1,5 +1,6 @@
 import FHIRValidation
 import JSON
+import RecordModel
 
 /// The name under which a person is known after all merges.
 package enum CurrentPatient: Hashable, Sendable {

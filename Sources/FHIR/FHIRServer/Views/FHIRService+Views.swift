@@ -181,6 +181,12 @@ extension FHIRService {
                 400, .required, "getPseudonym() needs your key in the header \(PseudonymKey.header)"
             )
         }
+        guard request.pseudonymKey == nil || !table.writer.listsRemovals else {
+            throw FHIRFailure(
+                400, .notSupported,
+                "removals lists ids, which may be NHS numbers, so it cannot be used with a key for pseudonyms"
+            )
+        }
         var (table, file): (Table, ExportFile?) = (table, nil)
         table.patients.key = request.pseudonymKey
         (table.base, table.namesResources) = (job.base, true)

@@ -225,6 +225,8 @@ private struct Site {
             ] {
                 #expect(try await site.send(revealing, key).says("would show an NHS number"))
             }
+            let removals: String = "&_since=2020-01-01T00:00:00Z&removals=true" + key
+            #expect(try await site.send(view("id"), removals).says("removals lists ids"))
             site.gatekeeper.state.withLock { ($0.audits, $0.events) = (true, []) }
             let started = try await site.admin.run(
                 "POST $sql-export?_format=json {'resourceType':'Parameters','parameter':[{'name':'subject','part':[{'name':'subjectResource','resource':\(masked)}]}]}"
