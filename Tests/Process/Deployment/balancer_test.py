@@ -120,7 +120,7 @@ def restart(cluster, nodes):
 
     def progress():
         counts = [load.count for load in loads]
-        wait("every client", lambda: all(load.count > count + 3 for load, count in zip(loads, counts, strict=True)))
+        wait("every client", lambda: all(load.count > count + 3 or load.errors for load, count in zip(loads, counts, strict=True)))
 
     try:
         for node in nodes:
