@@ -11,6 +11,8 @@ package struct DocumentRestore {
     /// The documents that begin within so many bytes of packs are one job.
     private static let jobBytes = 64 << 20
     private static let jobsMax = 4
+    /// In flight for one job. The HTTP client keeps 32 connections to a host.
+    private static let requestsMax = 8
 
     private struct Outcome: Sendable {
         var copied = 0
@@ -147,25 +149,36 @@ package struct DocumentRestore {
         _ entries: [ArchivedDocuments.Entry], from packed: PackedDocuments,
         into bucket: DocumentBucket
     ) async throws -> Outcome {
-        var (packed, outcome) = (packed, Outcome())
-        for entry in entries {
-            let object: DocumentObject = entry.use.object
-            guard try await bucket.damage(of: object, readsContent: true) != nil else { continue }
-            guard let offset = entry.offset else {
-                outcome.failed.append(entry.use)
-                continue
-            }
-            do {
-                try await packed.read(object, at: offset) {
-                    try await bucket.write($1, to: object.id, part: $0, replacing: true)
-                }
-                outcome.copied += 1
-            } catch let problem as BackupProblem {
-                outcome.failed.append(entry.use)
-                outcome.problem = problem
-            }
+        var checks = Prefetcher(entries, countMax: requestsMax) {
+            try await bucket.damage(of: $0.use.object, readsContent: true) != nil
         }
-        return outcome
+        var needed: [ArchivedDocuments.Entry] = []
+        for entry in entries where try await checks.next() == true { needed.append(entry) }
+        return try await withThrowingTaskGroup(of: Void.self) { writes in
+            var (packed, outcome, started) = (packed, Outcome(), 0)
+            for entry in needed {
+                guard let offset = entry.offset else {
+                    outcome.failed.append(entry.use)
+                    continue
+                }
+                do {
+                    try await packed.read(entry.use.object, at: offset) { number, part in
+                        started += 1
+                        if started > requestsMax { try await writes.next() }
+                        writes.addTask {
+                            try await bucket.write(
+                                part, to: entry.use.object.id, part: number, replacing: true)
+                        }
+                    }
+                    outcome.copied += 1
+                } catch let problem as BackupProblem {
+                    outcome.failed.append(entry.use)
+                    outcome.problem = problem
+                }
+            }
+            try await writes.waitForAll()
+            return outcome
+        }
     }
 }
 
