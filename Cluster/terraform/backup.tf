@@ -121,6 +121,18 @@ resource "aws_s3_bucket_policy" "backup" {
           Condition = { StringNotEquals = { "aws:SourceVpce" = aws_vpc_endpoint.s3.id } }
         },
         {
+          # The backup account could not read an object under another key, such as the members' own aws/s3.
+          Sid       = "NoOtherKeys"
+          Effect    = "Deny"
+          Principal = local.member_roles
+          Action    = ["s3:PutObject"]
+          Resource  = ["${local.backup_arn}/*"]
+          Condition = {
+            StringLike      = { "s3:x-amz-server-side-encryption" = "aws:kms*" }
+            StringNotEquals = { "s3:x-amz-server-side-encryption-aws-kms-key-id" = coalesce(var.backup_kms_key, "none") }
+          }
+        },
+        {
           # Nobody can shorten a compliance lock, so stolen credentials must not set one for decades.
           Sid       = "BoundedLocks"
           Effect    = "Deny"

@@ -8,6 +8,8 @@ package struct BackupProblem: Error, Hashable, Sendable, CustomStringConvertible
         /// The bytes do not match their hash or signature.
         case altered
         case missing
+        /// The store refuses this object, for example because it is archived.
+        case unreadable
         /// A manifest that the chain names is absent.
         case gap
         case fork

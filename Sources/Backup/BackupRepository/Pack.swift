@@ -43,6 +43,7 @@ package struct Pack: Codable, Hashable, Sendable {
         func attempt(_ version: String?) async throws -> Bytes? {
             switch try await store.read(key, version: version, limit: bytes) {
             case .missing: break
+            case .unreadable(let reason): problem = BackupProblem(.unreadable, object: key, reason)
             case .tooLarge:
                 problem = BackupProblem(
                     .altered, object: key, "altered: it is longer than its \(bytes) bytes")

@@ -37,18 +37,20 @@ package enum RepositoryLocation: Hashable, Sendable, CustomStringConvertible {
     package var isDirectory: Bool { if case .directory = self { true } else { false } }
 
     /// Contacts nobody and creates nothing.
-    package func open() throws(ObjectStoreError) -> any ObjectStore {
+    package func open(toRead: Bool = false) throws(ObjectStoreError) -> any ObjectStore {
         switch self {
         case .directory(let path): DirectoryStore(path: path)
-        case .s3(let location): try S3Store(location)
+        case .s3(let location): try S3Store(location, takesDenialsForDamage: toRead)
         }
     }
 
+    /// For a tool that reads the chain, and never extends it.
+    ///
     /// - Parameter report: receives a line from time to time while requests are retried.
     package func open(reportingTo report: @escaping @Sendable (String) -> Void)
         throws(ObjectStoreError) -> any ObjectStore
     {
-        try open().retrying(.patient.reporting(to: report))
+        try open(toRead: true).retrying(.patient.reporting(to: report))
     }
 
     /// For the cluster, which writes only where `backup enable` has created a repository, and retries by itself.

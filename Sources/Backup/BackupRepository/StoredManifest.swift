@@ -23,6 +23,7 @@ package struct StoredManifest: Sendable {
         switch try await store.read(key, version: version, limit: ChainManifest.fileBytesMax) {
         case .missing:
             throw BackupProblem(.missing, object: key, "is missing, or is not a regular file")
+        case .unreadable(let reason): throw BackupProblem(.unreadable, object: key, reason)
         case .tooLarge:
             throw BackupProblem(
                 .malformed, object: key, "exceeds \(ChainManifest.fileBytesMax) bytes")

@@ -11,7 +11,7 @@ struct AWSError: CustomStringConvertible {
         "ThrottlingException", "ThrottledException", "RequestThrottled",
         "RequestThrottledException",
         "RequestLimitExceeded", "TooManyRequestsException", "BandwidthLimitExceeded",
-        "IDPCommunicationError",
+        "IDPCommunicationError", "KMS.ThrottlingException", "KMS.KMSInternalException",
     ]
     /// Other elements, such as `CanonicalRequest` and `Token-0`, repeat the request's credentials.
     private static let details = [
@@ -30,6 +30,16 @@ struct AWSError: CustomStringConvertible {
 
     var code: String? { field("Code") }
     var isTransient: Bool { response.isTransient || Self.transientCodes.contains(code) }
+
+    /// Of a read: the object is archived, or is encrypted with a key that only its writer has (SSE-C).
+    var isUnreadableObject: Bool {
+        code == "InvalidObjectState"
+            || code == "InvalidRequest"
+                && field("Message")?.contains("Server Side Encryption") == true
+    }
+
+    /// Of a read: the cause may be this object's KMS key or owner, or the caller's role.
+    var isDenial: Bool { code == "AccessDenied" || code?.hasPrefix("KMS.") == true }
 
     var description: String {
         guard response.status >= 300 else {

@@ -66,6 +66,8 @@ package enum ObjectContent: Equatable, Sendable {
     case bytes(Bytes)
     case missing
     case tooLarge
+    /// The store has this version and refuses it, with this message. Other objects may be readable.
+    case unreadable(String)
 }
 
 /// A flat namespace of objects that are never modified. Keys are `folder/name`.
@@ -91,7 +93,7 @@ package protocol ObjectStore: Sendable, CustomStringConvertible {
     /// - Parameter version: nil reads the current one.
     func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent
 
-    /// Of the current version, without reading it; nil if there is none.
+    /// Of the current version, without reading it; nil if there is none, or it may be unreadable.
     func size(of key: String) async throws -> Int?
 
     func supportsLocks() async throws -> Bool

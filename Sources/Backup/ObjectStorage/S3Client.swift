@@ -71,7 +71,7 @@ struct S3Client: Sendable {
             let cause: String
             var wait: Duration?
             do {
-                let response = try await exchange(request).send()
+                let response = try await exchange(request, failures: attempts.count).send()
                 let error = AWSError(response)
                 switch (response.status, error.code) {
                 // From a gateway, which may have no server behind it.
@@ -127,7 +127,13 @@ struct S3Client: Sendable {
             "\(request.method.rawValue) s3://\(location.bucket)/\(request.key): \(cause)")
     }
 
-    private func exchange(_ request: Request) async throws -> HTTPExchange {
+    /// AWS advises repeating a slow request after a few seconds, because the repeat probably takes another path. Each
+    /// waits twice as long, so that a slow link still succeeds.
+    private static func timeoutSeconds(of request: Request, failures: Int) -> Int64 {
+        min(600, Int64(4 + request.body.count >> 18) << min(failures, 8))
+    }
+
+    private func exchange(_ request: Request, failures: Int) async throws -> HTTPExchange {
         let path = root + HTTPExchange.escaped(request.key, keepingSlashes: true)
         let current = try await credentials.credentials()
         let signer = RequestSigner(credentials: current, region: region)
@@ -142,6 +148,7 @@ struct S3Client: Sendable {
             method: request.method,
             url: "\(scheme)://\(host)\(path)\(query.isEmpty ? "" : "?")\(query)",
             headers: headers, body: request.body, responseBytesMax: request.responseBytesMax,
+            timeoutSeconds: Self.timeoutSeconds(of: request, failures: failures),
             authorities: authorities, secrets: current.sentSecrets)
     }
 }

@@ -11,14 +11,19 @@ package struct S3Store: ObjectStore {
     private let location: S3Location
     private var client: S3Client
     private let pageSize: Int
+    private let takesDenialsForDamage: Bool
 
     /// Reads the shared AWS files, but contacts nobody.
+    ///
+    /// - Parameter takesDenialsForDamage: for a reader, which no single object may stop. A writer whose role has lost
+    ///   a permission would pass over good objects instead.
     package init(
         _ location: S3Location, environment: AWSEnvironment = AWSEnvironment(),
-        pageSize: Int = 1_000
+        pageSize: Int = 1_000, takesDenialsForDamage: Bool = false
     ) throws(ObjectStoreError) {
         self.location = location
         self.pageSize = pageSize
+        self.takesDenialsForDamage = takesDenialsForDamage
         client = try S3Client(location, environment)
     }
 
@@ -122,16 +127,25 @@ package struct S3Store: ObjectStore {
         request.query["versionId"] = version
         let response = try await client.send(request)
         if response.status == 200 { return response.body.map { .bytes($0) } ?? .tooLarge }
-        guard response.status == 404, response.xml?.text(of: "Code") != "NoSuchBucket" else {
+        let error = AWSError(response)
+        if response.status == 404, error.code != "NoSuchBucket" { return .missing }
+        guard error.isUnreadableObject || error.isDenial && takesDenialsForDamage else {
             throw client.refusal(request, response)
         }
-        return .missing
+        return .unreadable("cannot be read: \(error)")
     }
 
     package func size(of key: String) async throws -> Int? {
         let request = S3Client.Request(method: .HEAD, key: location.prefix + key)
         let response = try await client.send(request)
-        if response.status == 200 { return response.contentLength }
+        if response.status == 200 {
+            // HEAD succeeds for an archived object.
+            let isArchived: Bool =
+                ["GLACIER", "DEEP_ARCHIVE"].contains(
+                    response.headers.first(name: "x-amz-storage-class"))
+                || response.headers.contains(name: "x-amz-archive-status")
+            return isArchived ? nil : response.contentLength
+        }
         // The response has no error code, so the caller's next request must tell what is wrong.
         guard [400, 403, 404].contains(response.status) else {
             throw client.refusal(request, response)

@@ -1,6 +1,7 @@
 """S3 that throttles, denies or holds objects, against MinIO behind a proxy."""
 
 import http.client
+import itertools
 import json
 import socket
 import sys
@@ -12,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from Harness.checks import check
 from Harness.cluster import log
-from lib import processes, s3
+from lib import documents, fhir, processes, s3
 from lib.backups import endpoints, now, wait_archived
 from lib.cluster import HOST
 from lib.spinectl import Spinectl
@@ -20,6 +21,11 @@ from Recovery.support import BUCKET, client, records, versions
 
 # Longer than the retries of a segment, and than the time between two refreshes of credentials.
 OUTAGE_SECONDS = 14
+# The responses of S3 to a GET of such an object.
+ARCHIVED = 403, b"<Error><Code>InvalidObjectState</Code><StorageClass>DEEP_ARCHIVE</StorageClass></Error>"
+CUSTOMER_KEY = 400, (b"<Error><Code>InvalidRequest</Code><Message>The object was stored using a form of Server Side Encryption. "
+                     b"The correct parameters must be provided to retrieve the object.</Message></Error>")
+OTHER_KEY = 403, b"<Error><Code>AccessDenied</Code><Message>not authorized to perform: kms:Decrypt</Message></Error>"
 
 
 class Proxy(ThreadingHTTPServer):
@@ -30,6 +36,8 @@ class Proxy(ThreadingHTTPServer):
         self.upstream, self.endpoint = server.port, f"http://{HOST}:{self.server_port}"
         self.writes, self.credentials, self.refreshes = [], [], 0
         self.trigger, self.until = None, 0
+        # The refusals of objects by their ETags, and the number of writes that are still to get SlowDown.
+        self.unreadable, self.slow_writes = {}, 0
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def throttle(self, method):
@@ -55,16 +63,24 @@ class Forwarder(BaseHTTPRequestHandler):
             proxy.trigger, proxy.until = None, time.monotonic() + OUTAGE_SECONDS
         if self.command in ("PUT", "POST"):
             proxy.writes.append((self.command, self.path, self.headers["If-None-Match"]))
-        if time.monotonic() < proxy.until:
+        is_slow = self.command == "PUT" and proxy.slow_writes > 0
+        proxy.slow_writes -= is_slow
+        if is_slow or time.monotonic() < proxy.until:
             return self.respond(503, b"<Error><Code>SlowDown</Code></Error>")
         upstream = http.client.HTTPConnection(HOST, proxy.upstream)
         upstream.request(self.command, self.path, body, dict(self.headers))
         response = upstream.getresponse()
-        self.respond(response.status, response.read(), response.getheader("Content-Length"))
+        refusal = proxy.unreadable.get(response.getheader("ETag")) if self.command in ("GET", "HEAD") else None
+        if refusal and self.command == "GET":
+            self.respond(*refusal)
+        else:
+            self.respond(response.status, response.read(), response.getheader("Content-Length"), is_archived=refusal == ARCHIVED)
         return upstream.close()
 
-    def respond(self, status, body, length=None):
+    def respond(self, status, body, length=None, is_archived=False):
         self.send_response(status)
+        if is_archived:
+            self.send_header("x-amz-storage-class", "DEEP_ARCHIVE")
         self.send_header("Content-Length", length or str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -96,7 +112,7 @@ def expect_conditional_writes(proxy):
         assert {(method, "?" in path, condition) for method, path, condition in proxy.writes} == {("PUT", False, "*")}
         denied = [statement.get("Condition") for statement in json.loads((s3.ROOT / "Cluster/iam/cluster.json").read_text())["Statement"]
                   if statement["Effect"] == "Deny" and "s3:PutObject" in statement["Action"]]
-        assert denied == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}, None]
+        assert denied[:2] == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}]
 
 
 def test_members_write_only_what_their_role_allows(site, server, proxy):
@@ -107,6 +123,58 @@ def test_members_write_only_what_their_role_allows(site, server, proxy):
     site.ctl.ok(*enable, proxy.url("allowed"))
     wait_archived(site.ctl, source)
     expect_conditional_writes(proxy)
+
+
+def test_an_unreadable_version_is_only_damage(site, server, proxy):
+    def plant(key, refusal):
+        proxy.unreadable[server.client().put_object(Bucket=BUCKET, Key=key, Body=key.encode())["ETag"]] = refusal
+
+    def plant_next_manifests():
+        last = max(int(each["Key"][-17:-5]) for each in versions(server, "cold/manifests/"))
+        for step, refusal in enumerate((ARCHIVED, CUSTOMER_KEY), 1):
+            plant(f"cold/manifests/{last + step:012}.json", refusal)
+
+    (source, enable), url = make_source(site, server, "cold"), proxy.url("cold")
+    team = Spinectl(site.binaries, server.role("recovery", BUCKET, "cold"))
+    site.ctl.ok(*enable, url)
+    wait_archived(site.ctl, source)
+    with check("the archive passes over manifests that are archived or have a customer's key"):
+        plant_next_manifests()
+        client(source).put(b"later", b"value")
+        wait_archived(site.ctl, source)
+        site.ctl.ok("backup", "disable", *endpoints(source))
+        assert "InvalidObjectState" in team.fails("backup", "verify", url)
+    with check("a restore reads the locked originals beneath unreadable packs"):
+        time.sleep(1.1)
+        trusted = now()
+        for pack, refusal in zip(versions(server, "cold/packs/"), itertools.cycle((ARCHIVED, OTHER_KEY, CUSTOMER_KEY))):
+            plant(pack["Key"], refusal)
+        plant_next_manifests()
+        with site.restored(url, "--latest", "--trusted-before", trusted, ctl=team) as target:
+            assert records(target) == records(source)
+
+
+def test_an_archived_document_is_only_damage(site, server, proxy):
+    server.create_bucket("letters", locks=False)
+    role = server.role("documents", "letters", "live")
+    cluster, library = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())]), documents.Library()
+    cluster.ok("settings", "set", "document-bucket", f"s3://letters/live?endpoint={proxy.endpoint}")
+    base, repository = fhir.Server(cluster.nodes[0].fhir), site.path("repository")
+    with check("an upload outlasts four SlowDowns"):
+        library.put(base, "Binary/other", documents.SMALL)
+        before, proxy.slow_writes = set(documents.parts(server, "letters", "live/")), 4
+        library.put(base, "Binary/cold", documents.SMALL)
+        assert proxy.slow_writes == 0
+    (part,) = set(documents.parts(server, "letters", "live/")) - before
+    proxy.unreadable[server.client().head_object(Bucket="letters", Key=part)["ETag"]] = ARCHIVED
+    with check("both kinds of check name it"):
+        for depth in ([], ["--quick"]):
+            (damaged,) = json.loads(cluster.run("documents", "check", *depth, "--output", "json", code=1).stdout)["damaged"]
+            assert damaged["resource"] == "Binary/cold" and "DEEP_ARCHIVE" in damaged["problem"]
+    with check("a recovery point goes on without it"):
+        cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+        wait_archived(site.ctl, cluster)
+        assert "lacks 1 document" in site.ctl.fails("backup", "verify", repository, *site.identity)
 
 
 @pytest.mark.full

@@ -9,12 +9,15 @@ package enum DocumentDamage: Error, Equatable, Sendable, CustomStringConvertible
     case missing(object: String, part: Int)
     /// `part` is nil if only the digest of the whole is wrong.
     case altered(object: String, part: Int?)
+    case unreadable(object: String, part: Int, reason: String)
 
     package var description: String {
         switch self {
         case .missing(let object, let part): "part \(part) of object \(object) is missing"
         case .altered(let object, let part?): "part \(part) of object \(object) has been altered"
         case .altered(let object, nil): "object \(object) has been altered"
+        case .unreadable(let object, let part, let reason):
+            "part \(part) of object \(object) \(reason)"
         }
     }
 }
@@ -71,6 +74,8 @@ package struct DocumentBucket: Sendable {
         switch try await store.read(key(of: object.id, part: part), version: nil, limit: size) {
         case .bytes(let bytes) where bytes.count == size: return bytes
         case .missing: throw DocumentDamage.missing(object: object.name, part: part)
+        case .unreadable(let reason):
+            throw DocumentDamage.unreadable(object: object.name, part: part, reason: reason)
         case .bytes, .tooLarge: throw DocumentDamage.altered(object: object.name, part: part)
         }
     }

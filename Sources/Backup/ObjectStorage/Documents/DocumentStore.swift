@@ -12,8 +12,8 @@ import Threading
 package final class DocumentStore: Sendable {
     /// For one part, retries included.
     private static let partTimeMax: Duration = .seconds(20)
-    /// A quicker failure ties nothing up, and may be a refusal of only that request.
-    private static let slowFailure: Duration = .seconds(2)
+    /// A quicker failure ties little up, and may be a refusal of only that request. The pauses of the retries are shorter.
+    private static let slowFailure: Duration = .seconds(4)
 
     private struct Outage {
         var hasFailed = false
@@ -28,7 +28,7 @@ package final class DocumentStore: Sendable {
 
     /// - Parameter report: receives each damage, and the first error of an outage.
     package init(_ bucket: DocumentBucket, report: @escaping @Sendable (any Error) -> Void) {
-        (self.bucket, self.report) = (bucket.retrying(.quick), report)
+        (self.bucket, self.report) = (bucket.retrying(.immediate), report)
     }
 
     /// Stores content that is in memory. It must not be empty.

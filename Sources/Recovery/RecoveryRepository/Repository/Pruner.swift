@@ -38,6 +38,10 @@ package struct Pruner: Sendable {
     ) async throws {
         (self.chain, self.isDryRun, self.workspace) = (chain, isDryRun, workspace)
         try chain.requireNoFork()
+        // It may be intact, and need any other manifest or pack.
+        if let problem = chain.problems.map(\.1).first(where: { $0.kind == .unreadable }) {
+            throw problem
+        }
         let entries = chain.entries
         let protection = try await ObjectProtection(chain.store, now: now, workspace: workspace)
         let packKeys = try await packKeys()

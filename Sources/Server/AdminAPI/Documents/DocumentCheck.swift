@@ -73,7 +73,7 @@ struct DocumentCheck {
             report.documents += 1
             report.bytes += UInt64(use.object.bytes)
             if let damage {
-                if case .missing = damage { report.missing += 1 } else { report.altered += 1 }
+                if case .altered = damage { report.altered += 1 } else { report.missing += 1 }
                 guard report.damaged.count < Self.listedMax else { continue }
                 var listed = Spine_V1_DocumentReport.Damaged()
                 (listed.base, listed.resource) = (base.name, use.resource)
