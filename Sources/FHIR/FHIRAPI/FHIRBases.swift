@@ -1,5 +1,6 @@
 import AccessModel
 import Routing
+import SwiftProtobuf
 import Telemetry
 import AccessControl
 import BearerTokens

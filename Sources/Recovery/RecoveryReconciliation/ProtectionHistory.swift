@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRSearch
 import JSON
 import Primitives

@@ -291,7 +291,7 @@ final class PipelineStream: DrainingStream, RequestStream {
             }
         }
         send(&sheaf)
-        let isAwaited = state.withLock { $0.isPaused || $0.clientIsDone || $0.isStopping }
+        let isAwaited = state.withLock { $0.isPaused || $0.clientIsDone || $0.ending != nil }
         if isAwaited { eventLoop.execute { self.look() } }
     }
 

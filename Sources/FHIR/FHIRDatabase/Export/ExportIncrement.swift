@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSearch
 import JSON
 import Primitives

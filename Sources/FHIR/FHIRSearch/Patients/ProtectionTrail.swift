@@ -26,9 +26,11 @@ package struct ProtectionTrail: Sendable {
     }
 
     package static func isReadable(_ record: Record?) -> Bool {
-        guard let record, record.key != BasePatients.key else { return true }
+        guard let record else { return true }
         return record.key.starts(with: BinaryProtection.prefix)
-            ? (try? BinaryProtection(record)) != nil : (try? IdentityRecord(record)) != nil
+            ? (try? BinaryProtection(record)) != nil
+            : !record.key.starts(with: IdentityRecord.prefix)
+                || (try? IdentityRecord(record)) != nil
     }
 
     package var isIdentity: Bool { key.starts(with: IdentityRecord.prefix) }
