@@ -13,11 +13,13 @@ struct AWSCredentials: Equatable, Sendable, CustomStringConvertible {
     var secretKey: String
     var sessionToken: String?
     var expiry: UTCTime?
+    /// AWS goes on accepting an instance's credentials while EC2 cannot renew them ("static stability").
+    var outlastsExpiry: Bool = false
 
     /// The secret key is never sent.
     var sentSecrets: [String] { sessionToken.map { [$0] } ?? [] }
 
-    func isValid(at time: UTCTime) -> Bool { expiry.map { time < $0 } ?? true }
+    func isValid(at time: UTCTime) -> Bool { outlastsExpiry || expiry.map { time < $0 } ?? true }
 
     var description: String { "credentials of \(accessKey)" }
 }
@@ -34,6 +36,9 @@ actor CredentialChain {
     private let environment: AWSEnvironment
     private let region: String
     private var cached: (credentials: AWSCredentials, until: UTCTime)?
+    /// Requests share one search, because the sources throttle.
+    private var isSearching: Bool = false
+    private var failureOfSearch: (any Error)?
 
     init(_ environment: AWSEnvironment, region: String) {
         self.environment = environment
@@ -44,10 +49,17 @@ actor CredentialChain {
     func credentials(now: UTCTime = UTCTime(microseconds: wallClockMicroseconds())) async throws
         -> AWSCredentials
     {
-        if let cached, now < cached.until, cached.credentials.isValid(at: now) {
-            return cached.credentials
+        while true {
+            if let cached, isSearching || now < cached.until, cached.credentials.isValid(at: now) {
+                return cached.credentials
+            }
+            guard isSearching else { break }
+            // Unlike the wait for a shared task, this one can be cancelled.
+            try await Task.sleep(for: .milliseconds(20))
+            if let failureOfSearch { throw failureOfSearch }
         }
-        // Other requests use the cached credentials during the refresh.
+        (isSearching, failureOfSearch) = (true, nil)
+        defer { isSearching = false }
         let retry = now.adding(seconds: Self.retrySeconds)
         cached?.until = retry
         do {
@@ -58,7 +70,10 @@ actor CredentialChain {
             return found
         } catch {
             try Task.checkCancellation()
-            guard let cached, cached.credentials.isValid(at: now) else { throw error }
+            guard let cached, cached.credentials.isValid(at: now) else {
+                failureOfSearch = error
+                throw error
+            }
             return cached.credentials
         }
     }
@@ -208,7 +223,9 @@ actor CredentialChain {
         guard let role = try await fetch(.GET, roles, session).body?.prefix(while: { $0 > 0x20 })
         else { return nil }
         let path = roles + HTTPExchange.escaped(String(decoding: role, as: UTF8.self))
-        return Self.credentials(json: try await fetch(.GET, path, session))
+        var found: AWSCredentials? = Self.credentials(json: try await fetch(.GET, path, session))
+        found?.outlastsExpiry = true
+        return found
     }
 
     private func token(in file: String) async throws -> String {

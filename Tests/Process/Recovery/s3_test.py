@@ -189,6 +189,11 @@ def test_each_source_of_credentials_is_used(site, server, admin, create, request
             faults[:] = ([(400, "InvalidIdentityToken"), (400, "IDPCommunicationError"), (400, "Throttling")]
                          if variables is identity else [(429, "Busy")])
             Spinectl(site.binaries, {**variables, "AWS_ENDPOINT_URL_S3": server.endpoint}).ok(*verify)
+    with check("an instance's credentials are used past their expiry, and are not fetched for every request"):
+        document = document.replace("2999", "2020")
+        del requests[:]
+        Spinectl(site.binaries, {**variables, "AWS_ENDPOINT_URL_S3": server.endpoint}).ok(*verify)
+        assert requests.count("/latest/api/token") <= 2, requests
     with check("a denial of STS is final, and keeps its message"):
         faults[:] = [(403, "AccessDenied")]
         Spinectl(site.binaries, {**identity, "AWS_ENDPOINT_URL_S3": server.endpoint}).fails(*verify, saying=r"AccessDenied: not\n********")
