@@ -44,7 +44,7 @@ resource "aws_iam_role_policy" "member" {
   role = aws_iam_role.member[each.key].name
   policy = jsonencode({
     Version = "2012-10-17"
-    Statement = concat(local.backup_policies.cluster.Statement, local.backup_key_use.write, local.instance_statements, [
+    Statement = concat(local.backup_policies.cluster.Statement, local.backup_key_use.write, local.document_statements, local.instance_statements, [
       {
         Sid      = "OwnCertificates"
         Effect   = "Allow"

@@ -90,7 +90,7 @@ resource "aws_vpc_endpoint" "s3" {
     Statement = concat([
       { Effect = "Allow", Principal = "*", Action = ["s3:GetObject"], Resource = local.package_arns },
       { Effect = "Allow", Principal = "*", Action = ["s3:*"], Resource = [local.backup_arn, "${local.backup_arn}/*"] },
-    ], [for statement in local.restore_reads : merge(statement, { Principal = "*" })])
+    ], [for statement in concat(local.restore_reads, local.document_statements) : merge(statement, { Principal = "*" })])
   })
 }
 

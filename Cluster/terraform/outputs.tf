@@ -41,6 +41,11 @@ output "backup_repository" {
   value       = "s3://${var.backup_bucket}/${var.backup_prefix}?region=${local.region}"
 }
 
+output "document_bucket" {
+  description = "With document_bucket: the value of the setting document-bucket, and of a restore's --document-bucket."
+  value       = one([for bucket in local.document_buckets : "s3://${bucket}/${local.document_prefix}?region=${local.region}"])
+}
+
 output "backup_key_statements" {
   description = "With backup_kms_key: the statements that the key's policy needs for the members and backup_readers."
   value = jsonencode(concat(

@@ -35,7 +35,7 @@ resource "aws_iam_role_policy" "recovery" {
   role = aws_iam_role.recovery[each.key].name
   policy = jsonencode({
     Version   = "2012-10-17"
-    Statement = concat(local.restore_reads, local.restore_key_use, local.instance_statements)
+    Statement = concat(local.restore_reads, local.restore_key_use, local.document_statements, local.instance_statements)
   })
 }
 

@@ -203,6 +203,17 @@ variable "backup_readers" {
   }
 }
 
+variable "document_bucket" {
+  description = "The name of a bucket to create for large documents. Without one, their content stays in the records."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.document_bucket == null || can(regex("^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$", var.document_bucket))
+    error_message = "document_bucket must be a bucket name without dots."
+  }
+}
+
 variable "restore_from" {
   description = "Another deployment's backups in this region: adds a recovery host with a disk of disk_size GiB. kms_key is the ARN of the bucket's SSE-KMS key, if it has one."
   type        = object({ bucket = string, prefix = optional(string, "cluster-1"), kms_key = optional(string), disk_size = optional(number, 200) })

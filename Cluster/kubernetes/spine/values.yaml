@@ -82,8 +82,11 @@ backup:
   fullEvery: 24h
   archiveInterval: 5s
   objectLock: compliance
-  # A Secret with AWS_* variables. Prefer a role, through serviceAccount.annotations or EKS Pod Identity.
+  # A Secret with AWS_* variables, also for the document bucket. Prefer a role, through serviceAccount.annotations or EKS Pod Identity.
   credentialsSecret: ""
+
+# s3://BUCKET/PREFIX for the content of large documents. Empty leaves the cluster's setting alone.
+documentBucket: ""
 
 serviceAccount:
   annotations: {}
@@ -98,7 +101,7 @@ networkPolicy:
   clients: []
   # The same for the metrics port.
   monitoring: []
-  # Egress rules besides DNS and the other members. They must cover the Kubernetes API and the backup repository.
+  # Egress rules besides DNS and the other members. They must cover the Kubernetes API and both buckets.
   # Empty leaves egress unrestricted.
   egress: []
 

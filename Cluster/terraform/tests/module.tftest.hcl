@@ -160,7 +160,7 @@ run "sse_kms" {
     error_message = "Recovery and pruning must be able to decrypt, recovery to encrypt its pins, and nothing more."
   }
   assert {
-    condition     = length(aws_s3_bucket_server_side_encryption_configuration.backup) == 1 && !strcontains(aws_s3_bucket_policy.backup.policy, "kms:")
+    condition     = length(aws_s3_bucket_server_side_encryption_configuration.backup) == 1 && !strcontains(aws_s3_bucket_policy.backup.policy, "\"kms:")
     error_message = "The key must be the bucket's default, and the bucket's policy must have no KMS action."
   }
 }
@@ -196,6 +196,31 @@ run "restore" {
   assert {
     condition     = aws_vpc_security_group_ingress_rule.flow["recovery-client"].to_port == 2379 && !strcontains(aws_instance.recovery["recovery"].user_data, "systemctl")
     error_message = "The recovery host must reach the members, and run no member itself."
+  }
+}
+
+run "documents" {
+  command = plan
+  variables {
+    document_bucket = "letters"
+    restore_from    = { bucket = "old-backups" }
+  }
+
+  assert {
+    condition = alltrue([
+      for policy in [aws_iam_role_policy.member["n1"].policy, aws_iam_role_policy.recovery["recovery"].policy, aws_vpc_endpoint.s3.policy] :
+      anytrue([for statement in jsondecode(policy).Statement :
+        statement.Effect == "Allow" && contains(statement.Action, "s3:PutObject") && contains(statement.Resource, "arn:aws:s3:::letters/live/*")
+      ])
+    ]) && output.document_bucket == "s3://letters/live?region=eu-west-2"
+    error_message = "The members, the recovery host and the endpoint must all admit the document bucket."
+  }
+  assert {
+    condition = alltrue([
+      for policy in [aws_iam_role_policy.member["n1"].policy, aws_iam_role_policy.recovery["recovery"].policy, aws_vpc_endpoint.s3.policy] :
+      [for sids in [compact([for statement in jsondecode(policy).Statement : try(statement.Sid, "")])] : length(sids) == length(distinct(sids))][0]
+    ])
+    error_message = "AWS refuses a policy that has a Sid twice."
   }
 }
 

@@ -23,7 +23,7 @@ GOOD = {
     "no protection": ("spine", {"tls": {"enabled": False}, "auth": {"enabled": False}, "insecure": True,
                                 "networkPolicy": {"enabled": False}, "zones": {"source": "podLabel", "minimum": 1}}),
     "every option": ("spine", SHARED | {
-        "replicas": 9, "ipv6": True, "logFormat": "json", "backup": BACKUP, "encryption": {"secret": "key"},
+        "replicas": 9, "ipv6": True, "logFormat": "json", "backup": BACKUP, "documentBucket": "s3://letters/live", "encryption": {"secret": "key"},
         "tls": {"requireClientCertificates": True}, "storage": {"className": "gp3"}, "zones": {"source": "node"},
         "networkPolicy": {"clients": PEERS, "monitoring": PEERS, "egress": EGRESS}, "podAnnotations": {"a": "1"},
         "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}, "extraArgs": ["--fhir-validation=warn"],
@@ -40,6 +40,7 @@ BAD = [
     ("spine", {"image": {}}, "repository"), ("spine", {"storage": {"size": "100"}}, "size"),
     ("spine", {"runAsUser": 0}, "runAsUser"), ("spine", {"tls": {"enabled": "no"}}, "enabled"),
     ("spine", {"tls": {"enabled": False, "requireClientCertificates": True}}, "requireClientCertificates"),
+    ("spine", {"documentBucket": "letters"}, "documentBucket"),
     ("spine", {"backup": BACKUP | {"recipients": []}}, "recipients"),
     ("spine", {"backup": BACKUP | {"recipients": ["AGE-SECRET-KEY-1QQ"]}}, "recipients"),
     ("spine", {"backup": BACKUP | {"archiveInterval": "16m"}}, "archiveInterval"),

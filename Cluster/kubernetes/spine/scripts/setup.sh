@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The setup Job: creates the chart's user, and then runs `backup enable` with the given options, if there are any. It
+# The setup Job: creates the chart's user, stores DOCUMENT_BUCKET, and runs `backup enable` with any given options. It
 # also turns authentication on in a release that was installed without it. Every step can be repeated.
 set -uo pipefail
 # shellcheck source=Cluster/kubernetes/spine/scripts/common.sh
@@ -31,6 +31,9 @@ if [ -d /etc/spine/auth ]; then
         [ -n "$(password "$role")" ] || { log "$role-password in the Secret is empty" && exit 1; }
     done
     until enable_authentication; do pause 3; done
+fi
+if [ -n "${DOCUMENT_BUCKET:-}" ]; then
+    until ctl_as root settings set document-bucket "$DOCUMENT_BUCKET"; do pause 10; done
 fi
 if (($# > 0)); then
     until ctl_as root backup enable "$@"; do pause 10; done

@@ -10,6 +10,9 @@ spec:
   containers:
     - name: setup
       {{- include "spine.container" . | nindent 6 }}
+      {{- with .Values.documentBucket }}
+        - {name: DOCUMENT_BUCKET, value: {{ quote . }}}
+      {{- end }}
       command: [bash, /etc/spine/scripts/setup.sh]
       {{- with .Values.backup }}
       {{- if .repository }}
@@ -29,7 +32,7 @@ spec:
   volumes: {{- include "spine.scriptVolumes" (list . (list "root" "operator")) | nindent 4 }}
 {{- end -}}
 
-{{- if or .Values.auth.enabled .Values.backup.repository -}}
+{{- if or .Values.auth.enabled .Values.backup.repository .Values.documentBucket -}}
 # Not a hook: `helm install --wait` runs those after the pods are ready, and a pod that joins needs this Job's user.
 apiVersion: batch/v1
 kind: Job
