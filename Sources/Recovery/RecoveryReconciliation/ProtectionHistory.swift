@@ -8,7 +8,6 @@ import RecordModel
 /// after a revert. It shares no code with the revert's `ProtectionTrail`.
 struct ProtectionHistory {
     private static let ownerless: String = "the absence of an owner"
-    private static let merge: String = "a merge"
     private static let restriction: String = "a restriction"
     private static let strictness: String = "the label V"
 
@@ -17,8 +16,8 @@ struct ProtectionHistory {
     private var intended: Set<String> = []
     /// The last version that can be read.
     private var readable: Record?
-    /// The Patient into which the other writers have last merged this one.
-    private var survivor: String?
+    /// Those that an excluded write has added. An earlier revert may have brought them back.
+    private var forged: Set<String> = []
     private var isDamaged: Bool = false
     private(set) var lastExcluded: RecordVersion?
 
@@ -38,14 +37,7 @@ struct ProtectionHistory {
     /// nil if the last version has all that it should have.
     var verdict: (kind: Account.Kind, note: String)? {
         guard !isDamaged else { return (.unaccounted, "it cannot be read") }
-        var present: Set<String> = protections(readable) ?? []
-        // The two have been merged in the other direction since.
-        if let survivor,
-            Self.tree(readable)?["replaces"]?.array?.contains(.string(survivor)) == true
-        {
-            present.insert(Self.merge)
-        }
-        let lost: [String] = intended.subtracting(present).sorted()
+        let lost: [String] = intended.subtracting(protections(readable) ?? []).sorted()
         guard !lost.isEmpty else { return nil }
         // A letter that the revert has brought back may own the Binary.
         return (
@@ -68,6 +60,7 @@ struct ProtectionHistory {
         let isBinary: Bool = key.starts(with: BinaryProtection.prefix)
         if isBinary, version.isExpunge { return intended = [] }
         if isExcluded {
+            forged.formUnion(new.subtracting(old))
             // The link of a patient's letter gives an owner that stays.
             let subjects: [Set<String>?] = [readable, record].map {
                 try? BinaryProtection($0).subjects
@@ -81,8 +74,6 @@ struct ProtectionHistory {
         {
             return
         }
-        survivor =
-            Self.tree(record)?["patient"]?.object.flatMap(PatientIdentity.successor) ?? survivor
         let removed: Set<String> = isDamaged ? [] : old.subtracting(new)
         // `$unprotect` and `keyspace set` count even if an excluded write has already given the same value.
         let isUnprotect: Bool =
@@ -92,11 +83,8 @@ struct ProtectionHistory {
         intended.subtract(removed)
         if removed.contains(Self.restriction) { intended.remove(Self.strictness) }
         if !new.contains(Self.ownerless) { intended.remove(Self.ownerless) }
-        intended.formUnion(new.subtracting(old))
-    }
-
-    private static func tree(_ record: Record?) -> JSONObject? {
-        record.flatMap { try? JSONParser.parse($0.value) }?.object
+        if version.authorship.kind != .revert { forged.subtract(new.subtracting(old)) }
+        intended.formUnion(new.subtracting(old).subtracting(forged))
     }
 
     /// In words; nil if the record cannot be read.
@@ -113,11 +101,11 @@ struct ProtectionHistory {
                 found["the patient \(name)"] = true
             }
         } else if let record {
-            guard let tree = Self.tree(record) else { return nil }
+            guard let tree = (try? JSONParser.parse(record.value))?.object else { return nil }
             let patient: JSONObject = tree["patient"]?.object ?? JSONObject()
             label = .init(restrictionOf: patient)
             found["the label REDACTED"] = Demographics.Confidentiality(patient) == .invalidated
-            found[Self.merge] = PatientIdentity.successorLink(in: patient) != nil
+            found["a merge"] = PatientIdentity.successorLink(in: patient) != nil
             found["a death"] = PatientIdentity.isDead(patient)
         }
         found[Self.restriction] = label > .unrestricted

@@ -1,6 +1,7 @@
 """A revert puts back the protection that an intruder took from patients and Binaries (docs/reference/recovery.md)."""
 
 import json
+import re
 from base64 import b64decode
 
 import pytest
@@ -145,8 +146,8 @@ def test_the_protection_returns(clusters, tool, name):
         base.store("forged")
 
 
-@pytest.mark.parametrize(("tool", "name"), [("revert", "fhir"), ("recover", attack.PARTITIONED)])
-def test_a_merge_that_returns_makes_no_cycle(clusters, tool, name):
+@pytest.mark.parametrize("name", ["fhir", attack.PARTITIONED])
+def test_a_merge_that_returns_makes_no_cycle(clusters, name):
     base = Base(clusters, name)
     scene = base.scene
 
@@ -171,11 +172,9 @@ def test_a_merge_that_returns_makes_no_cycle(clusters, tool, name):
         for pair in ("restored", "kept"):
             base.store(f"{pair}-b", link=link(f"{pair}-a"))
     wait_archived(scene.team, base.cluster)
-    if tool == "revert":
-        listed = scene.team.json("backup", "revert", *scene.trust, "--from", start, "--to", end, "--actor", INTRUDER, *endpoints(base.cluster))
-        assert {"keyspace": name, "key": "Patient/restored-a", "action": "keep: duplicate"} in listed["records"]
-    else:
-        scene.recover("revert", clusters.folder / "incident", scene.exclusions)
+    done = scene.team.ok("backup", "revert", *scene.trust, "--from", start, "--to", end, "--actor", INTRUDER, *endpoints(base.cluster))
+    assert ["Patient/restored-a"] == [line.split()[-1] for line in done.stdout.splitlines() if "keep: duplicate" in line]
+    assert re.findall(r"(Patient/\S+) in \S+ does not get its merge back", done.stderr) == ["Patient/kept-a"]
     patients = {f"{pair}-{each}": base.send("GET", f"Patient/{pair}-{each}") for pair in pairs for each in "ab"}
     assert {key for key, patient in patients.items() if "link" in patient} == {"restored-b", "kept-b", "forged-a", "both-a"}
     assert all(patients[f"{pair}-a"]["deceasedBoolean"] for pair in pairs)

@@ -138,6 +138,7 @@ import Testing
             ("ann identity R,eve identity 0", "revert identity R,ann identity 0", nil),
             ("ann identity R,eve identity Rd", "revert identity 0", "unaccounted"),
             ("ann identity R,eve identity Rd", "revert identity R", nil),
+            ("eve identity m,ann identity 0,revert identity m", "revert identity 0", nil),
             ("eve identity ?", "", "unaccounted"),
             ("ann binary Ro,eve binary o", "", "unaccounted"),
             ("ann binary Ro,eve binary o", "revert binary Ro", nil),

@@ -249,7 +249,7 @@ package struct RecoveryRun {
             guard left.written == 0 else {
                 throw BackupProblem(
                     .refused,
-                    "\(left.written.counting("record")) still to revert; make a plan in a new directory"
+                    "\(left.written.counting("record")) still to revert; correct any that \(directory[.kept]) lists as a duplicate, and make a plan in a new directory"
                 )
             }
         }

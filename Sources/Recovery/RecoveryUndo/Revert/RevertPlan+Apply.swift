@@ -77,9 +77,15 @@ extension RevertPlan {
             try amended.nextStep {
                 $0.action == .restrict && FactTrail.withoutLink($0.facts) != nil
             }
-        } with: { [writer] in
-            try await writer.write($0, nil)
-        } then: { _, _ in
+        } with: { [writer] (step: Step) -> Bool in
+            _ = try await writer.write(step, nil)
+            var (step, live): (Step, Record?) = (step, try await writer.live(step))
+            return try step.amendment(of: live) != nil
+        } then: { step, isLacking in
+            guard isLacking else { return }
+            workspace.warn(
+                "\(String(decoding: step.key, as: UTF8.self)) in \(step.keyspace.whole) does not get its merge back, because its survivor has since been merged into it; separate them, and revert again"
+            )
         }
         let finished: Int = done.values.reduce(0, +)
         precondition(
