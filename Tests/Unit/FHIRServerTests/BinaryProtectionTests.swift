@@ -413,9 +413,7 @@ import Testing
                     "201 PUT Binary/\(id) \(Self.binary(id, Self.context("DocumentReference/" + id)))"
                 )
             }
-            try await admin.with("spine/expunge", actor: "eraser").expect(
-                "200 POST DocumentReference/erased/$expunge")
-            for id in ["taken", "erased"] {
+            func intrude(_ id: String) async throws {
                 try await other.expect(
                     """
                     403 PUT \(Self.letter(id, "Binary/" + id, of: "x"))
@@ -423,8 +421,9 @@ import Testing
                     403 PUT \(Self.letter(id, "Binary/" + id, of: "x"))
                     403 GET Binary/\(id)
                     """)
+                #expect(try await stranger.ids("Binary") == "")
             }
-            #expect(try await stranger.ids("Binary") == "")
+            try await intrude("taken")
             try await author.expect("201 PUT \(Self.letter("own", "urn:x", of: "u"))")
             try await other.expect("200 PUT \(Self.letter("own", "urn:y", of: "u"))")
             try await admin.expect(
@@ -435,6 +434,9 @@ import Testing
             try await own.expect("200 GET Binary/own\n200 GET Binary/given\n403 GET Binary/taken")
             try await author.expect("200 PUT Binary/taken \(Self.binary("taken"))")
             try await own.expect("200 GET Binary/taken")
+            try await admin.with("spine/expunge", actor: "eraser").expect(
+                "200 POST DocumentReference/erased/$expunge")
+            try await intrude("erased")
         }
     }
 

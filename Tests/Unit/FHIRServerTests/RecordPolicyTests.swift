@@ -279,8 +279,8 @@ import Testing
                 "Patient/u/$everything?_type=Observation",
                 "Observation?patient.identifier=\(Self.open)",
             ] {
-                #expect(try await admin.ids(query) == "plain labelled", "\(query)")
-                #expect(try await own.ids(query) == "plain labelled", "\(query)")
+                #expect(try await admin.ids(query) == "plain labelled copy", "\(query)")
+                #expect(try await own.ids(query) == "plain labelled copy", "\(query)")
             }
             #expect(try await admin.ids("Patient?link=r") == "")
             #expect(try await admin.ids("Patient?_id=u&_has:Observation:patient:_id=plain") == "u")
