@@ -149,7 +149,7 @@ def test_a_restore_does_not_skip_a_handshake(site):
     source.kill()
     receiver.status = 200
     restored = site.clusters.new(nodes=1, flags=hosts)
-    site.ctl.ok("backup", "restore", repository, *site.identity, "--data-dir", restored.nodes[0].data)
+    site.ctl.ok("backup", "restore", repository, *site.identity, "--latest", "--data-dir", restored.nodes[0].data)
     restored.serve().ok("backup", "release")
     until("the events", lambda: ("event-notification", 2) in topic.received(receiver, "/in"))
     assert topic.received(receiver, "/in") == [("handshake", 0), ("event-notification", 1), ("event-notification", 2)]

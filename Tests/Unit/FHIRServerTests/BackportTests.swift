@@ -242,13 +242,13 @@ extension FHIRClient {
             var (chance, written) = (SeededGenerator(seed: seed), 0)
             var leaders = Leaders(fhir)
             var accepted: Set<String> = []
-            let subscription: String = Topic.put("Flag?status=active", content: "id-only")
+            let subscription: String = Topic.put("Flag?_tag:not=x", content: "id-only")
             try await fhir.expect("201 " + subscription)
             for round in 0...20 {
                 for _ in 0..<Int.random(in: 0...3, using: &chance) {
                     written += 1
                     try await fhir.store(Topic.flag("f\(written)", of: "p\(written % 5)"))
-                    try await fhir.store("Flag/other\(written) 'status':'inactive'")
+                    try await fhir.store("Flag/other\(written) 'meta':{'tag':[{'code':'x'}]}")
                 }
                 switch Int.random(in: 0..<6, using: &chance) {
                 case 0: leaders = Leaders(fhir)

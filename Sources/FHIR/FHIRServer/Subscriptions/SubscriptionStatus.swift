@@ -26,13 +26,14 @@ struct SubscriptionStatus: Sendable {
     /// nil for a Subscription that has no topic or is off. For an event it is the event's number.
     let events: Int?
     let base: String
+    private let id: String = randomResourceID()
 
     private var url: String { "\(base)/Subscription/\(subscription.key.id)" }
 
     /// A `history` Bundle.
     func notification(of change: Change?, _ content: ChangeTopic.Content) -> JSONValue {
         let status: JSONValue = [
-            "fullUrl": .string("urn:uuid:\(randomResourceID())"),
+            "fullUrl": .string("urn:uuid:\(id)"),
             "resource": parameters(change, isEmpty: content == .empty),
             "request": ["method": "GET", "url": .string("\(url)/$status")],
             "response": ["status": "200"],
@@ -50,7 +51,7 @@ struct SubscriptionStatus: Sendable {
     /// In the response to `$status`.
     var searchEntry: JSONValue {
         [
-            "fullUrl": .string("urn:uuid:\(randomResourceID())"),
+            "fullUrl": .string("urn:uuid:\(id)"),
             "resource": parameters(nil, isEmpty: false), "search": ["mode": "match"],
         ]
     }
@@ -88,7 +89,8 @@ struct SubscriptionStatus: Sendable {
             list.append(["name": "error", "valueCodeableConcept": ["text": error]])
         }
         return [
-            "resourceType": "Parameters", "meta": Self.meta("status"), "parameter": .array(list),
+            "resourceType": "Parameters", "id": .string(id), "meta": Self.meta("status"),
+            "parameter": .array(list),
         ]
     }
 

@@ -177,7 +177,8 @@ package struct SubscriptionWorker: Sendable {
             if let cursor = reading.cursor {
                 isBusy = try await deliver(scan, subscription, cursor, clock)
                 // The next step begins to count.
-                if scan.hook.changes != nil, isBlocked(subscription, at: clock()) { isBusy = true }
+                let backsOff: Bool = !isFollowing && backoff.map { clock() < $0.until } == true
+                if scan.hook.changes != nil, isHeldBack || backsOff { isBusy = true }
             }
         }
         if let due = saveAt, due <= clock() { try await saveCursor() }
