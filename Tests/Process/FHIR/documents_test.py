@@ -10,6 +10,7 @@ import random
 import signal
 import socket
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -335,6 +336,9 @@ def test_pds_keeps_a_photo_from_before_the_base_was_its_own(clusters, minio):
     pds = PDS(cluster.nodes[0])
     eventually("the new setting", lambda: pds.read(patient["id"]).status == 200)
     pds.update(patient["id"], [{"op": "replace", "path": "/gender", "value": "male"}]).ok()
+    damaged = fhir.Server(url(cluster.nodes[0], "personal-demographics/FHIR/R4")).request(
+        "PATCH", f"Patient/{patient['id']}", {"patches": []}, PATCH | {"Content-Digest": "sha-256=:AAAA:", "If-Match": 'W/"2"', "X-Request-ID": str(uuid.uuid4())})
+    assert damaged.status == 400 and b"Content-Digest" in damaged.body, damaged
     updated = read(server, f"Patient/{patient['id']}")
     assert (updated["gender"], updated["photo"]) == ("male", photo)
 
@@ -471,9 +475,16 @@ def test_an_export_has_the_content_and_can_be_imported(site, spinectl, folder):
     # As .NET writes JSON, and with the type last.
     binary = {"data": encoded(data), "id": "huge", "contentType": PDF, "meta": {"tag": [{"code": "t"}]}, "resourceType": "Binary"}
     assert expect(201, source.put("Binary/huge", json.dumps(binary).replace("+", "\\u002B").encode()))["_data"] == marker(data)
-    with check("a patch that would examine content that no request could hold is refused"):
+    with check("content that no request could hold is not examined"):
         assert upload(source, "vast", bytes(33 * MIB)).status == 201
         assert "examine" in diagnostics(422, source.request("PATCH", "Binary/vast", [{"op": "test", "path": "/data", "value": "AAAA"}], PATCH))
+        expect(201, source.put("StructureDefinition/filled", {
+            "resourceType": "StructureDefinition", "id": "filled", "url": "urn:filled", "name": "Filled", "status": "active", "kind": "resource",
+            "abstract": False, "type": "Binary", "derivation": "constraint", "baseDefinition": "http://hl7.org/fhir/StructureDefinition/Binary",
+            "differential": {"element": [{"id": "Binary", "path": "Binary", "constraint": [
+                {"key": "a", "severity": "error", "human": "filled", "expression": "data.length() > 0"}]}]}}))
+        outcome = served(lambda: source.get("Binary/vast/$validate?profile=urn:filled"))
+        assert b"could not be checked" in outcome.body and b"is not met" not in outcome.body
         assert source.request("DELETE", "Binary/vast").status == 204
     expect(201, source.put("DocumentReference/out", letter("out", content(9 * KIB))))
     round_trip(spinectl, folder, url(node, PARTITIONED), url(node, FAR), "Binary,DocumentReference")

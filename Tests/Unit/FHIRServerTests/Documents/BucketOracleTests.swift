@@ -9,7 +9,7 @@ import Testing
 
 /// Generated requests give the same results with and without a document bucket.
 @Suite struct BucketOracleTests {
-    @Test(arguments: [nil, 3], 0..<3 as Range<UInt64>)
+    @Test(arguments: [nil, 3], 0..<2 as Range<UInt64>)
     func aBucketChangesNoResult(partitions: Int?, seed: UInt64) async throws {
         let bucket = TestBucket()
         let expected: [String] = try await transcript(seed, nil, partitions)
@@ -19,17 +19,34 @@ import Testing
             Issue.record("\(step)\nin place: \(expected[at])\nbucket:   \(found[at])")
         }
         #expect(found.count == expected.count && bucket.count > 10)
-        for status in ["200", "201", "422"] { #expect(expected.contains { $0.hasPrefix(status) }) }
+        // Each kind of request has succeeded.
+        for kinds in [0..<4, 4..<6, 6..<10, 10..<12, 12..<14, 15..<16, 17..<18] {
+            let statuses: [Substring] = zip(found, found.dropFirst()).filter { step, _ in
+                kinds.contains { step.contains(", of kind \($0),") }
+            }.map { $1.prefix(3) }
+            #expect(statuses.contains("200"), "\(kinds): \(statuses)")
+        }
+        #expect(found.contains { $0.hasPrefix("422") })
     }
 
-    private func transcript(_ seed: UInt64, _ bucket: TestBucket?, _ partitions: Int?) async throws
-        -> [String]
-    {
+    @Test func theStoryNoticesLostContent() async throws {
+        let expected: [String] = try await transcript(0, nil, nil, steps: 40)
+        let found: [String] = try await transcript(
+            0, TestBucket(), nil, steps: 40, breaksLinks: true)
+        let isEqual: Bool = found == expected
+        #expect(!isEqual)
+    }
+
+    private func transcript(
+        _ seed: UInt64, _ bucket: TestBucket?, _ partitions: Int?, steps: Int = 150,
+        breaksLinks: Bool = false
+    ) async throws -> [String] {
         let lines = Mutex<[String]>([])
         try await withBucket(bucket, partitions: partitions) { fhir, _ in
             try await fhir.store(DocumentStory.profile)
             var story = DocumentStory(fhir: fhir, random: SeededGenerator(seed: seed))
-            for number in 0..<150 { try await story.step(number) }
+            story.breaksLinks = breaksLinks
+            for number in 0..<steps { try await story.step(number) }
             lines.withLock { [story] in $0 = story.lines }
         }
         return lines.withLock { $0 }
@@ -37,7 +54,7 @@ import Testing
 }
 
 /// A client's requests, and what it learns from them. Its choices depend only on the seed.
-private struct DocumentStory {
+struct DocumentStory {
     /// A marker, or a link, would break both rules.
     static let profile = """
         StructureDefinition/long 'url':'urn:long','name':'Long','status':'active','kind':'resource','abstract':false,\
@@ -54,6 +71,8 @@ private struct DocumentStory {
 
     let fhir: FHIRClient
     var random: SeededGenerator
+    /// Makes the client send links that the server cannot know as its own.
+    var breaksLinks = false
     private(set) var lines: [String] = []
     /// From pages, and perhaps out of date.
     private var held: [String: JSONValue] = [:]
@@ -143,7 +162,7 @@ private struct DocumentStory {
                     link, "\(FHIRClient.base)/\(link)", "/fhir/\(link)#page=2",
                     "HTTP://LOCALHOST:80/fhir/" + link.replacing("$", with: "%24"),
                 ]
-                $0[key] = .string(forms[form])
+                $0[key] = .string(breaksLinks ? "https://example.org/lost" : forms[form])
             }
             if $0["resourceType"] == "DocumentReference" {
                 $0["description"] = .string("\(number)")

@@ -147,6 +147,23 @@ import Testing
         }
     }
 
+    @Test func aRequiredProfileSeesTheContent() async throws {
+        try await withBucket(TestBucket()) { admin, _ in
+            let fhir: FHIRClient = admin.with("system/*.cruds spine/override")
+            try await fhir.store(DocumentStory.profile)
+            try await fhir.expect(
+                """
+                201 PUT DocumentReference/s \(letterText("s", [TestContent(100).attachment()]))
+                201 PUT ImplementationGuide/g {'resourceType':'ImplementationGuide','id':'g','url':'urn:g','name':'G','status':'active',\
+                'packageId':'g','fhirVersion':['4.0.1'],'global':[{'type':'DocumentReference','profile':'urn:long'}]}
+                201 PUT \(path) \(letterText("l", [scan.attachment()]))
+                200 \(touch())
+                422 \(touch().replacing(path, with: "DocumentReference/s"))
+                """)
+            #expect(try await fhir.put(path, listed(fhir).withoutPrimitiveExtensions).status == 200)
+        }
+    }
+
     @Test func aSearchParameterCannotReadContent() async throws {
         try await withBucket(nil) { fhir, _ in
             for (status, base, expression) in [
