@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import time
 from contextlib import suppress
 
@@ -11,9 +12,11 @@ from Clients.languages_test import b64, post
 from Harness import ROOT
 from Harness.calls import eventually, failure, http
 from lib import auth, records
+from lib.cluster import HOST
 from Security.fhir_access_test import AUDIENCE, CLAIM_FLAGS, jwk, token
 
 MANUAL = (ROOT / "docs/reference/identity-providers.md").read_text().split("\n## The records API\n")[1]
+SETTINGS = re.search(r"(?s)```yaml\n(.*?)```", MANUAL)[1]
 KEYSPACES = {"default": None, "placed": ["--replicas", 1], "shards": ["--sharded", "--split-at", "order/m", "--replicas", 1]}
 
 
@@ -24,7 +27,7 @@ def issued(**changes):
 @pytest.fixture(scope="module")
 def site(module_clusters, module_folder):
     (module_folder / "keys").write_text(json.dumps({"keys": [jwk("rsa")]}))
-    settings = re.sub(r"jwks: .*", f"jwks: {module_folder / 'keys'}", re.search(r"(?s)```yaml\n(.*?)```", MANUAL)[1])
+    settings = re.sub(r"jwks: .*", f"jwks: {module_folder / 'keys'}", SETTINGS)
     (module_folder / "issuers.yaml").write_text(settings + "    all: [everything, absent]\n    passing: passing\n")
     made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "keys", "--fhir-issuers-file", module_folder / "issuers.yaml"])
     for name, flags in (KEYSPACES | {"fhir-parts": ["--partitions", 2, "--replicas", 1]}).items():
@@ -83,7 +86,7 @@ def test_the_tokens_of_fhir_and_of_records_do_not_mix(site):
         assert failure(site.connect(token=bearer).call, method, fields, 60)[0] == "PERMISSION_DENIED"
 
 
-@pytest.mark.parametrize("keyspace", KEYSPACES)
+@pytest.mark.parametrize("keyspace", [pytest.param("default", marks=pytest.mark.full), pytest.param("placed", marks=pytest.mark.full), "shards"])
 def test_a_long_token_is_forwarded_and_its_actor_is_audited(site, keyspace):
     site.root.ok("audit", "set", "writes", "--keyspace", keyspace)
     bearer, actor = issued(sub=keyspace, groups="g" * 11_500), f"jwt:services:{keyspace}"
@@ -100,6 +103,17 @@ def test_a_long_token_is_forwarded_and_its_actor_is_audited(site, keyspace):
 
     expected = {("write", f"order/{letter}{place}") for letter in "az" for place in range(3)} | {("denied", "other")}
     eventually("the entries", lambda: entries() == expected)
+
+
+@pytest.mark.full
+def test_an_issuer_whose_keys_cannot_be_fetched_is_unavailable(clusters, folder):
+    with socket.socket() as deaf:
+        deaf.bind((HOST, 0))
+        (folder / "issuers.yaml").write_text(re.sub(r"jwks: .*", f"jwks: http://{HOST}:{deaf.getsockname()[1]}/keys", SETTINGS))
+        made = clusters.serving(nodes=1, flags=["--fhir-issuers-file", folder / "issuers.yaml"])
+        auth.Users(made, made.binaries)
+        error = json.load(post(made.nodes[0], "get", {"key": b64("order/1")}, Authorization=f"Bearer {issued()}"))
+    assert (error["code"], error["cause"]) == (14, "not-applied") and "keys could not be loaded" in error["message"]
 
 
 def test_the_limits_of_an_actor_apply(site):
@@ -119,7 +133,7 @@ def test_a_stream_ends_with_its_role_or_a_lock(site):
         assert outcome(site, bearer)[0] == code
 
 
-@pytest.mark.parametrize("keyspace", ["default", "shards"])
+@pytest.mark.parametrize("keyspace", ["default", pytest.param("shards", marks=pytest.mark.full)])
 def test_a_stream_ends_with_its_token(site, keyspace):
     # A member allows 30 seconds for the clocks. On a busy machine the token may expire before the feed opens.
     for seconds in (1, 4, 16, 64):
