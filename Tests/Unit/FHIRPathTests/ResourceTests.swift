@@ -143,14 +143,14 @@ import Testing
             """, on: observation)
     }
 
-    /// The model tries the values that each side may stand for, in halves from 0 to 4.
+    /// The model tries the values that each side may stand for, in quarters from 0 to 4.
     @Test func aComparatorDecidesWhatAllItsValuesAgreeOn() throws {
         let tests: [String: (Int, Int) -> Bool] = [
             "<": (<), "<=": (<=), ">": (>), ">=": (>=), "=": (==),
         ]
         let sides: [(String, Int)] = tests.keys.flatMap { [($0, 1), ($0, 2), ($0, 3)] }
         func values(_ side: (String, Int)) -> [Int] {
-            (0...8).filter { tests[side.0]?($0, 2 * side.1) == true }
+            (0...16).filter { tests[side.0]?($0, 4 * side.1) == true }
         }
         func component(_ side: (String, Int), _ zeroes: String, _ unit: String) -> String {
             let comparator: String = side.0 == "=" ? "" : #""comparator": "\#(side.0)","#
