@@ -47,7 +47,10 @@ extension FHIRClient {
     private func withHooks(
         _ partitions: Int?, _ test: @Sendable (FHIRClient, TestGatekeeper) async throws -> Void
     ) async throws {
-        try await ChangeTopicTests().withHooks(partitions, test)
+        try await ChangeTopicTests().withHooks(partitions) { fhir, gatekeeper in
+            for (store, _) in fhir.replicas { store.expungeInPlace() }
+            try await test(fhir, gatekeeper)
+        }
     }
 
     @Test(arguments: bases, [false, true])
