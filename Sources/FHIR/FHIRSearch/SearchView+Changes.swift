@@ -89,7 +89,10 @@ extension SearchView {
                         others.contains($0.target.key)
                     }
             }, filters: filters)
-        var found: [Bytes] = try findAll(type, [naming, .inOwnPartition]).map(\.key)
+        // The terms for links belong to no type.
+        var found: [Bytes] = try findAll(type, [naming, .inOwnPartition]).map(\.key).filter {
+            ResourceKey($0)?.type == type
+        }
         if type == "Patient" { found += names.map(Self.patientKey) }
         for name in names.sorted() where RecordTypes.isLinked(type) {
             found += try patientRecords.linkedKeys(of: type, for: name)

@@ -44,12 +44,13 @@ import Testing
             }
             try await admin.store("Observation/b2")
             let observations = "Observation/a1 Observation/b1"
+            // The new Observation/b2 has no patient and no code, so it leaves the exports that need one.
             for (path, expected) in [
                 ("$export?_since=2000", "\(observations) Patient/ben"),
-                ("Patient/$export?_since=2000", "\(observations) Patient/ben"),
+                ("Patient/$export?_since=2000", "\(observations) Patient/ben Observation/b2"),
                 (
                     "$export?_since=2000&_type=Observation&_typeFilter=Observation%3Fcode%3DK",
-                    observations
+                    "\(observations) Observation/b2"
                 ),
                 ("Patient/$export?_since=2000&patient=Patient/ada", ""),
                 ("Group/b8/$export?_since=2000", "Patient/ben"),

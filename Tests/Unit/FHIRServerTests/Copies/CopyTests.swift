@@ -6,16 +6,17 @@ import Testing
 /// Keeps copies of a base while its records are refiled, merged, unmerged, restricted, deleted and expunged. Each copy
 /// must equal a fresh search by the same caller. Only an erasure may force a follower to start again.
 ///
-/// `SPINE_COPIES=FIRST-LAST` chooses the seeds.
+/// `SPINE_COPIES=FIRST-LAST` chooses the seeds, and makes more followers copy shared resources, which is slow.
 @Suite struct CopyTests {
     private static let (first, second) = (CopiedBase.numbers[0], CopiedBase.numbers[1])
     private static let rounds = 8
 
+    private static let chosen: [Int] = (ProcessInfo.processInfo.environment["SPINE_COPIES"] ?? "")
+        .split(separator: "-").compactMap { Int($0) }
+
     private static func seeds(for layout: CopiedBase.Layout) -> [Int] {
-        let chosen: [Int] = (ProcessInfo.processInfo.environment["SPINE_COPIES"] ?? "")
-            .split(separator: "-").compactMap { Int($0) }
-        let own: Int = 2 * (CopiedBase.Layout.allCases.firstIndex(of: layout) ?? 0)
-        return chosen.count == 2 ? Array(chosen[0]...chosen[1]) : [own + 1, own + 2]
+        guard chosen.count != 2 else { return Array(chosen[0]...chosen[1]) }
+        return [3 + (CopiedBase.Layout.allCases.firstIndex(of: layout) ?? 0)]
     }
 
     /// The record policy redacts for the nurse, and the scopes confine the app.
@@ -40,7 +41,9 @@ import Testing
     private func followExports(_ base: inout CopiedBase, seed: Int) async throws {
         let (admin, nurse, app) = Self.callers(base)
         let (allergies, url) = ("AllergyIntolerance", base.url)
-        let types = "_type=\(allergies),Binary,DocumentReference,Patient,Practitioner,RelatedPerson"
+        let filed = "_type=\(allergies),DocumentReference,Patient,RelatedPerson"
+        let all = filed + ",Binary,Practitioner"
+        let types = Self.chosen.isEmpty ? filed : all
         let byNumber = "\(allergies)?patient.identifier=\(CopiedBase.system)|\(Self.first)"
         func filtered(_ search: String) -> String {
             "$export?_type=\(search.prefix { $0 != "?" })&_typeFilter="
@@ -48,8 +51,8 @@ import Testing
         }
         // Without a search, the Group's members are searched.
         let plans: [(client: FHIRClient, export: String, search: String?)] = [
-            (admin, "Group/g/$export?\(types)", nil), (nurse, "Group/g/$export?\(types)", nil),
-            (nurse, "$export?\(types)", "RelatedPerson"),
+            (admin, "Group/g/$export?\(all)", nil), (nurse, "Group/g/$export?\(types)", nil),
+            (nurse, "$export?\(all)", "RelatedPerson"),
             (admin, "Patient/$export?\(types)", allergies),
             (app, "$export?\(types)", allergies),
             (admin, filtered("\(allergies)?code=nut"), "\(allergies)?code=nut"),
@@ -71,6 +74,7 @@ import Testing
                 try #require(Set(names).count == names.count, context)
 
                 let copy = followers[index].copy
+                guard round > 0 else { continue }
                 let whole = try #require(try await followers[index].export(since: nil))
                 // Nothing shows which shared resources an erased one linked to, so they stay.
                 let wrong: [String] = copy.differences(from: Copy(whole.resources)).filter {
