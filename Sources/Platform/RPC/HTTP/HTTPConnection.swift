@@ -344,9 +344,9 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         timer = eventLoop.scheduleTask(deadline: deadline) { [self] in
             guard let context else { return }
             let now: NIODeadline = .now()
-            let isUnused: Bool = current == nil && !isStream && !isClosing && unreadBytes == 0
-            let end: NIODeadline = lastActivity + (isUnused ? port.keepAliveTime : port.idleTimeout)
-            if now < end { return checkIdleness(at: min(end, now + port.idleTimeout)) }
+            if now < lastActivity + port.idleTimeout {
+                return checkIdleness(at: lastActivity + port.idleTimeout)
+            }
             let before: Int = unreadBytes
             // A stream's channel traps when it is asked for an option that it lacks.
             let socket: (any Channel)? = isStream ? nil : context.channel
@@ -354,7 +354,8 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
             let isOver: Bool =
                 unreadBytes > 0
                 ? port.endsStalledResponses && unreadBytes == before
-                : current.map { $0.reader != nil || $0.isResponseComplete } ?? !isStream
+                : current.map { $0.reader != nil || $0.isResponseComplete }
+                    ?? (!isStream && now >= lastActivity + port.keepAliveTime)
             if isOver { return context.close(promise: nil) }
             checkIdleness(at: now + port.idleTimeout)
         }
