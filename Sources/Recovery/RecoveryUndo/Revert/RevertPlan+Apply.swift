@@ -72,7 +72,7 @@ extension RevertPlan {
             try await unblock(own).forEach(finish)
         }
         // An excluded merge in the other direction may have stood in the way until now.
-        let amended = try steps.cursor()
+        let amended = try results.cursor()
         try await Self.process {
             try amended.nextStep {
                 $0.action == .restrict && FactTrail.withoutLink($0.facts) != nil

@@ -174,6 +174,7 @@ final class RevertWriter: Sendable {
                 }
                 step.action = .keepDuplicate
             }
+            step.facts = planned.facts
             if response.written || response.duplicate { return step }
         }
         throw BackupProblem(
