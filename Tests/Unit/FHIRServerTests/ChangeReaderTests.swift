@@ -131,6 +131,26 @@ extension FHIRClient {
             #expect(try await leaders.told() == ["PUT ada"])
             try await fhir.flag("f", of: "ben")
             #expect(try await leaders.told() == ["DELETE ada", "PUT ben"])
+            try await fhir.with("spine/expunge").expect("200 POST Flag/f/$expunge")
+            // Nothing shows any more whose it was last.
+            #expect(try await leaders.told() == ["DELETE ada", "DELETE ben"])
+        }
+    }
+
+    @Test(arguments: bases, ["Flag", "Flag?patient=ada"])
+    func aRecordThatAnUndoneMergeMakesDoubtfulIsSentAgain(partitions: Int?, criteria: String)
+        async throws
+    {
+        try await withHooks(partitions) { fhir, _ in
+            try await fhir.flag("before", of: "ada")
+            var leaders = try await fhir.follow(criteria)
+            try await fhir.merge()
+            try await fhir.flag("during", of: "ada")
+            #expect(try await leaders.told() == ["PUT during"])
+            try await fhir.merge("unmerge")
+            let requests: [HookRequest] = try await leaders.requests(after: .seconds(5))
+            #expect(requests.map(\.endpoint.target) == ["/in/Flag/during"])
+            #expect(requests.allSatisfy { $0.body.contains(Array("merge-write".utf8)) })
         }
     }
 

@@ -50,6 +50,10 @@ package struct ChangePlace: Sendable {
     struct Relinked: Sendable {
         /// Sorted.
         var keys: [Bytes] = []
+        /// Those whose mark has changed, which are sent again.
+        var marked: Set<Bytes> = []
+        /// Those in the record of an erased resource, through which they may have matched.
+        var doubtful: Set<Bytes> = []
         /// Of the newest change.
         var time: Int = 0
         /// The times of the changes of identities that changed again.

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -130,28 +131,42 @@ extension ChangeReader {
             ]
             try add(Array(ends[0].symmetricDifference(ends[1])))
         }
-        var names = Set(changes.flatMap(\.names)).union(selection.patients).sorted()[...]
-        var erased = changes.filter { $0.isErasure && $0.meetsGuard }.map(\.key)[...]
-        while !names.isEmpty || !erased.isEmpty {
-            let (some, gone) = (names.prefix(Self.namesPerView), erased.prefix(Self.namesPerView))
-            (names, erased) = (names.dropFirst(some.count), erased.dropFirst(gone.count))
-            try await add(
-                judge(at: after) { judge in
-                    let view: SearchView = judge.view
-                    return try view.asServer(.patientLookup) {
-                        let people: Set<String> = try view.names(ofPeople: some)
-                        return try selection.types.flatMap {
-                            try view.keys(of: $0, naming: people, orLinkingTo: Array(gone))
-                        }
-                    }
-                })
+        let names: Set<String> = selection.patients.union(changes.flatMap(\.names))
+        let erased: [Bytes] = changes.filter { $0.isErasure && $0.meetsGuard }.map(\.key)
+        try await add(self.keys(naming: names, orLinkingTo: erased, at: after))
+        let doubtful: [Bytes] = try await self.keys(
+            naming: Set(changes.flatMap(\.erasedFrom)), orLinkingTo: [], at: after)
+        let marked: [Bytes] = changes.filter(\.isOfMark).map(\.key).filter {
+            selection.types.contains(ResourceKey($0)?.type ?? "")
         }
+        try add(doubtful + marked)
         let interim: [Int] = Dictionary(grouping: changes.filter(\.isOfIdentity), by: \.key).values
             .flatMap { $0.dropLast().map(\.time) }
         return ChangePlace.Relinked(
             keys: keys.sorted { $0.lexicographicallyPrecedes($1) },
-            time: changes.map(\.time).max() ?? 0,
+            marked: Set(marked), doubtful: Set(doubtful), time: changes.map(\.time).max() ?? 0,
             interim: Array(Set(interim).sorted().prefix(Self.interimMax)))
+    }
+
+    private func keys(naming all: Set<String>, orLinkingTo targets: [Bytes], at point: ChangePoint)
+        async throws -> [Bytes]
+    {
+        var (names, erased, found) = (all.sorted()[...], targets[...], [Bytes]())
+        while !names.isEmpty || !erased.isEmpty {
+            let (some, gone) = (names.prefix(Self.namesPerView), erased.prefix(Self.namesPerView))
+            (names, erased) = (names.dropFirst(some.count), erased.dropFirst(gone.count))
+            found += try await judge(at: point) { judge -> [Bytes] in
+                let view: SearchView = judge.view
+                return try view.asServer(.patientLookup) {
+                    let people: Set<String> = try view.names(ofPeople: some)
+                    return try selection.types.flatMap {
+                        try view.keys(of: $0, naming: people, orLinkingTo: Array(gone))
+                    }
+                }
+            }
+            guard found.count <= Self.relinkedMax else { throw Self.tooManyLinks }
+        }
+        return found
     }
 
     private func matches(of type: String, at point: ChangePoint, isBefore: Bool = false)
@@ -165,7 +180,6 @@ extension ChangeReader {
     private func changes(_ needs: Needs, between before: ChangePoint, and after: ChangePoint)
         async throws -> [LinkChange]
     {
-        guard !needs.interest.isEmpty else { return [] }
         var changes: [LinkChange] = []
         func read(_ source: Int) async throws -> Int? {
             guard before.time != nil || before.revisions[source] != after.revisions[source] else {
@@ -174,14 +188,14 @@ extension ChangeReader {
             var call = LinkCall(before: before.allowingSkew, after: after, interest: needs.interest)
             while true {
                 let reply: LinkCall.Reply = try await send(call, to: source)
-                changes += reply.changes
+                changes += reply.changes.filter { !$0.isOfMark || source == partition.number }
                 guard changes.count <= Self.linkChangesMax else { throw Self.tooManyLinks }
                 guard let next = reply.next else { return reply.partitions }
                 call.position = next
             }
         }
         _ = try await read(partition.number)
-        try await forEachOtherSource(needs, read)
+        if !needs.interest.isEmpty { try await forEachOtherSource(needs, read) }
         return changes
     }
 

@@ -132,9 +132,7 @@ package struct ChangeReader: Sendable {
             guard changes.isEmpty, place.isRelinking else { return page(changes, place, limit) }
         }
         if place.relinked == nil {
-            place.relinked =
-                try await place.followsLinks
-                ? relinked(between: place.before, and: after) : ChangePlace.Relinked()
+            place.relinked = try await relinked(between: place.before, and: after)
         }
         guard let relinked = place.relinked,
             place.position.subRevision - ChangePlace.firstRelinked < relinked.keys.count
@@ -254,13 +252,20 @@ package struct ChangeReader: Sendable {
         for key in keys.prefix(max(Self.examinedMin, limit)) where bytes < Self.bytesMax {
             defer { position = position.successor }
             guard let version = try reader.history(of: key, limit: 1).first,
-                version.modRevision <= start.revision(of: key),
+                case let isUnwritten = version.modRevision <= start.revision(of: key),
+                isUnwritten || relinked.doubtful.contains(key),
                 let stored = Resource(version: version)
             else { continue }
-            found.append(
-                Candidate(
-                    key: key, position: position, timestamp: HybridTimestamp(microseconds: time),
-                    present: try judge.selected(stored).map { (stored, $0) }, earlier: stored))
+            var one = Candidate(
+                key: key, position: position, timestamp: HybridTimestamp(microseconds: time),
+                earlier: stored)
+            switch try judge.verdict(on: stored) {
+            case .selected(let shown):
+                (one.present, one.needsSending) = ((stored, shown), relinked.marked.contains(key))
+            case .unmatched: if relinked.doubtful.contains(key) { one.seen = stored }
+            case .hidden: break
+            }
+            if isUnwritten || one.seen != nil { found.append(one) }
             bytes += view.work > view.limits.workMax ? Self.bytesMax : stored.record.value.count
         }
         return (found, position)

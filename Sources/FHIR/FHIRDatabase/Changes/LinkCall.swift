@@ -27,6 +27,10 @@ struct LinkChange: WireValue {
     var isOfIdentity = false
     var meetsGuard = false
     var isErasure = false
+    /// The ids and NHS numbers of the patients of an erased resource that the criteria may have read.
+    var erasedFrom: [String] = []
+    /// The resource with this key has got or lost the mark of an undone merge.
+    var isOfMark = false
 }
 
 /// Lists a partition's changes of links between two states, or else finds the end of a new span.
@@ -49,6 +53,7 @@ struct LinkCall: PartitionCall {
     static let kind = PartitionCallKind.links
     private static let changesMax: Int = 50_000
     private static let writesMax: Int = 2_000
+    private static let markPrefix: Bytes = RecoveryHold.Reason.mergeWrite.keyPrefix()
 
     /// Set for a call from another base, which reaches only the first partition.
     var forwardTo: Int?
@@ -130,7 +135,9 @@ struct LinkCall: PartitionCall {
     }
 
     private func concerns(_ key: Bytes) -> Bool {
-        key.starts(with: IdentityRecord.prefix) || key.starts(with: "Patient/".utf8)
+        if key.starts(with: Self.markPrefix) { return true }
+        guard !interest.isEmpty else { return false }
+        return key.starts(with: IdentityRecord.prefix) || key.starts(with: "Patient/".utf8)
             || interest.followsProtection && key.starts(with: "Consent/".utf8)
             || interest.guards.contains { key.starts(with: $0.keyPrefix) }
     }
@@ -143,6 +150,10 @@ struct LinkCall: PartitionCall {
             (link.names, link.isOfIdentity) = ([String(decoding: name, as: UTF8.self)], true)
             return link
         }
+        if let mark = RecoveryHold(key: change.key, value: []) {
+            (link.key, link.isOfMark) = (mark.resourceKey, true)
+            return link
+        }
         guard let key = ResourceKey(change.key) else { return nil }
         let previous: RecordVersion? = try ChangeWalk.versions(before: change, limit: 1, in: view)
             .first
@@ -152,6 +163,12 @@ struct LinkCall: PartitionCall {
         link.meetsGuard = interest.guards.contains { one in
             change.key.starts(with: one.keyPrefix)
                 && (link.isErasure || both.contains { view.mayMeet(one, $0) })
+        }
+        if link.isErasure, link.meetsGuard, key.type != "Patient" {
+            link.erasedFrom = try ErasureNote.remains(of: version, in: view.reader).flatMap {
+                let mentions = PatientMentions(in: $0.tree)
+                return mentions.ids.union(mentions.numbers)
+            }
         }
         var names: Set<String> = []
         if key.type == "Patient" {
@@ -216,12 +233,13 @@ extension LinkInterest {
 
 extension LinkChange {
     func write(to wire: inout ByteWriter) {
-        wire.put(key, time, names, isOfIdentity, meetsGuard, isErasure)
+        wire.put(key, time, names, isOfIdentity, meetsGuard, isErasure, erasedFrom, isOfMark)
     }
 
     init(from wire: inout ByteReader) throws {
         self.init(key: try wire.take(), time: try wire.take(), names: try wire.take())
         (isOfIdentity, meetsGuard, isErasure) = try (wire.take(), wire.take(), wire.take())
+        (erasedFrom, isOfMark) = try (wire.take(), wire.take())
     }
 }
 
