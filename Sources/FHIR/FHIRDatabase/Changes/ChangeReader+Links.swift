@@ -120,12 +120,17 @@ extension ChangeReader {
         let whole: [String] =
             changes.contains { $0.meetsGuard || isChained && $0.isOfIdentity }
             ? selection.types : needs.comparesAll
+        let isQuiet: Bool = changes.isEmpty && whole.isEmpty && selection.patients.isEmpty
+        // An export may ask for every type, of which a partition has few.
+        let types: [String] =
+            try await isQuiet || selection.types.count == 1
+            ? selection.types : storedTypes(at: after)
         var keys: Set<Bytes> = []
         func add(_ found: [Bytes]) throws {
             keys.formUnion(found)
             guard keys.count <= Self.relinkedMax else { throw Self.tooManyLinks }
         }
-        for type in Set(whole).intersection(selection.types) {
+        for type in Set(whole).intersection(types) {
             let ends: [Set<Bytes>] = try await [
                 matches(of: type, at: before, isBefore: true), matches(of: type, at: after),
             ]
@@ -133,9 +138,9 @@ extension ChangeReader {
         }
         let names: Set<String> = selection.patients.union(changes.flatMap(\.names))
         let erased: [Bytes] = changes.filter { $0.isErasure && $0.meetsGuard }.map(\.key)
-        try await add(self.keys(naming: names, orLinkingTo: erased, at: after))
+        try await add(self.keys(of: types, naming: names, orLinkingTo: erased, at: after))
         let doubtful: [Bytes] = try await self.keys(
-            naming: Set(changes.flatMap(\.erasedFrom)), orLinkingTo: [], at: after)
+            of: types, naming: Set(changes.flatMap(\.erasedFrom)), orLinkingTo: [], at: after)
         let marked: [Bytes] = changes.filter(\.isOfMark).map(\.key).filter {
             selection.types.contains(ResourceKey($0)?.type ?? "")
         }
@@ -148,7 +153,22 @@ extension ChangeReader {
             interim: Array(Set(interim).sorted().prefix(Self.interimMax)))
     }
 
-    private func keys(naming all: Set<String>, orLinkingTo targets: [Bytes], at point: ChangePoint)
+    /// The selected types of which the partition has a resource in a state.
+    private func storedTypes(at point: ChangePoint) async throws -> [String] {
+        try await judge(at: point) { judge in
+            try judge.view.asServer(.patientLookup) {
+                try selection.types.filter {
+                    try !judge.view.find($0, [.inOwnPartition], limit: 1, workMax: .max).hits
+                        .isEmpty
+                }
+            }
+        }
+    }
+
+    private func keys(
+        of types: [String], naming all: Set<String>, orLinkingTo targets: [Bytes],
+        at point: ChangePoint
+    )
         async throws -> [Bytes]
     {
         var (names, erased, found) = (all.sorted()[...], targets[...], [Bytes]())
@@ -159,7 +179,7 @@ extension ChangeReader {
                 let view: SearchView = judge.view
                 return try view.asServer(.patientLookup) {
                     let people: Set<String> = try view.names(ofPeople: some)
-                    return try selection.types.flatMap {
+                    return try types.flatMap {
                         try view.keys(of: $0, naming: people, orLinkingTo: Array(gone))
                     }
                 }
