@@ -200,8 +200,17 @@ def test_a_result_with_a_comparator_is_never_left_out_in_silence(plain: Server) 
                  "value in (20 'mL/min' | 70 'mL/min')", "value * 2 < 200 'mL/min'", "value.toQuantity('L/min') < 1 'L/min'"):
         refuses(select(path, among="12 <60"), 422, "resource[1]: where[0].path: the result of")
     assert ids(select(low, "status != '<60'", among="12 <60")) == ["12"]
+    for function in ("abs", "lowBoundary"):
+        refuses(select(f"value.{function}().exists()", among="<60"), 422, "has a comparator")
     stated = "value.ofType(Quantity).select(iif(comparator.exists(), comparator.startsWith('<'), $this < 30 'mL/min'))"
     assert ids(select(stated, among="12 45 <60 >20")) == ["12", "<60"]
+
+
+def test_an_extract_with_a_key_shows_no_printed_number(plain: Server) -> None:
+    key, table = {"X-Pseudonym-Key": secrets.token_hex(32)}, view("Patient", columns(c="name.text"))
+    for text in ("9000000009", "NHS 900 000 0009", "900-000-0009"):
+        refuses(run(plain, table, ADA | {"id": "9000000009", "name": [{"text": text}]}, headers=key), 422, "would show an NHS number")
+    assert rows(run(plain, table, ADA | {"id": "9000000009", "name": [{"text": "Ada"}]}, headers=key)) == [{"c": "Ada"}]
 
 
 def test_a_value_must_have_the_type_of_its_column(plain: Server) -> None:

@@ -54,7 +54,9 @@ extension FHIRPathCollection {
 
 extension FHIRPathValue {
     func mismatch(_ user: String, _ expected: String) -> FHIRPathError {
-        .evaluation("\(user) needs \(expected) but got \(typeName)")
+        .evaluation(
+            "\(user) needs \(expected) but got \(typeName)"
+                + (hasComparator ? ", which has a comparator and so no exact value" : ""))
     }
 }
 

@@ -93,11 +93,13 @@ struct TablePatients: Sendable {
         func reveals(_ cell: JSONValue) -> Bool {
             switch cell {
             case .string(let text), .number(let text):
-                !pseudonyms.contains(text)
-                    && numbers.contains { text.utf8.firstRange(of: $0.utf8) != nil }
-            case .array(let items): items.contains(where: reveals)
-            case .object(let object): object.members.contains { reveals($0.value) }
-            case .null, .bool: false
+                // A number is often printed as 999 000 2401, or with hyphens.
+                let joined: Bytes = text.utf8.filter { $0 != 0x20 && $0 != 0x2D }
+                return !pseudonyms.contains(text)
+                    && numbers.contains { joined.firstRange(of: $0.utf8) != nil }
+            case .array(let items): return items.contains(where: reveals)
+            case .object(let object): return object.members.contains { reveals($0.value) }
+            case .null, .bool: return false
             }
         }
         return cells.contains(where: reveals)
