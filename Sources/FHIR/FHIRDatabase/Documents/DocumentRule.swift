@@ -16,10 +16,12 @@ struct DocumentRule: Sendable {
     /// As the writer sees the base.
     private let db: Database
     private let base: String
-    /// These three are positions in `WriteSet.resources`.
+    /// These four are positions in `WriteSet.resources`.
     private var marked: [Int] = []
     private var large: [Int] = []
     private var mayBeTooLarge: [Int] = []
+    /// Binaries that are sent with no content and no sign of any.
+    private var empty: [Int] = []
 
     private var bytesMax: Int { db.limits.bodyBytesMax }
 
@@ -34,8 +36,13 @@ struct DocumentRule: Sendable {
             if survey.longestData > 0, survey.longestData > db.documents?.thresholdBytes ?? .max {
                 large.append(number)
             }
+            if resource.type == "Binary", resource.tree["data"] == nil, !survey.hasStandIn,
+                !resource.hasNewID, !resource.isEdit, db.documents != nil
+            {
+                empty.append(number)
+            }
         }
-        if large.isEmpty, mayBeTooLarge.isEmpty { return nil }
+        if large.isEmpty, mayBeTooLarge.isEmpty, empty.isEmpty { return nil }
     }
 
     /// The services read their records within a view, and keep working while the bucket is away. None keeps a Bundle of
@@ -57,6 +64,16 @@ struct DocumentRule: Sendable {
             } catch { throw resource.located(error) }
         }
         for number in mayBeTooLarge { try checkSize(of: writes.resources[number]) }
+        // A Binary's link is in `meta`, which many clients drop before an update.
+        for binary in empty.map({ writes.resources[$0] }) {
+            let stored: Record? = try await replacedVersion(of: binary, isMerge: false)
+            guard StoredDocument.areNamed(in: stored?.terms ?? []) else { continue }
+            throw binary.located(
+                FHIRFailure(
+                    .brokenRule, .businessRule,
+                    "The update would remove the content of Binary/\(binary.id), which a search or history leaves out. "
+                        + "Send 'data' or the Binary's 'meta', or remove 'data' with a patch"))
+        }
     }
 
     private func resolve(_ sent: KeptResource, _ writes: inout WriteSet, _ fetchedBytes: inout Int)

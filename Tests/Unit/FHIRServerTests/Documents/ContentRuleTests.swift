@@ -180,6 +180,19 @@ import Testing
         }
     }
 
+    @Test func aBinaryWithoutItsLinkIsNotEmptied() async throws {
+        let binary = "{'resourceType':'Binary','id':'b','contentType':'text/plain'"
+        try await withBucket(TestBucket()) { fhir, _ in
+            try await fhir.expect(
+                """
+                201 PUT Binary/b \(binary),'data':'\(scan.data)'}
+                422 PUT Binary/b \(binary)}
+                200 PATCH Binary/b [{'op':'remove','path':'/data'}]
+                200 PUT Binary/b \(binary),'language':'en'}
+                """)
+        }
+    }
+
     @Test(arguments: [false, true]) func aBodyMustMatchItsDigest(hasBucket: Bool) async throws {
         // RFC 9530, appendix B.1.
         let hello: Bytes = Bytes("{\"hello\": \"world\"}\n".utf8)
