@@ -12,7 +12,7 @@ import pytest
 from FHIR.copies import ExportFollower, NotifiedFollower, search
 from FHIR.subscriptions_test import Receiver
 from Harness.calls import eventually
-from Harness.checks import sized
+from Harness.checks import is_full, sized
 from Harness.cluster import BASES, PARTITIONED
 from lib import fhir
 from NHS import people
@@ -76,7 +76,7 @@ def test_copies_stay_right_through_changes_of_leader(clusters, receiver, seed):
     for number in NUMBERS:
         register(bases[0], number, (200, 201))
     for base in bases:
-        for index, query in enumerate(QUERIES):
+        for index, query in enumerate(QUERIES[:sized(2, 3)]):
             kick_off = f"$export?_type=AllergyIntolerance&_typeFilter={quote(query)}" if index else f"Patient/$export?_type=AllergyIntolerance&patient=Patient/{FIRST}"
             followers.append((base, query, ExportFollower(base, kick_off), NotifiedFollower(base, f"s{len(followers)}", query, receiver)))
         for index, number in enumerate(NUMBERS):
@@ -94,12 +94,11 @@ def test_copies_stay_right_through_changes_of_leader(clusters, receiver, seed):
         for _ in range(6):
             correct(chance, bases)
         bases[0]("POST", f"Patient/${'unmerge' if turn % 2 else 'merge'}?{PAIR}")
-        # The first victim leads PDS. The others come in turn, so each partition loses its leader.
+        # The first victim leads PDS. The others come in turn, so each partition loses its leader. The short form has one.
         victim = cluster.nodes[turn % 3] if turn else cluster.leader("fhir")
-        is_killed = sized(turn == 0, True)
-        if is_killed:
+        if is_full() or not turn:
             cluster.kill([victim])
         compare()
         assert all(("AllergyIntolerance/kept1" in exports.copy) != turn % 2 for _, query, exports, _ in followers if query == QUERIES[0])
-        if is_killed:
+        if is_full():
             cluster.serve([victim])
