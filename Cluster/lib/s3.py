@@ -80,12 +80,13 @@ class Server:
             return json.loads(text.replace("BUCKET", bucket).replace("PREFIX", prefix))
 
         policy = read(name, bucket, prefix)
-        policy["Statement"] += [each | {"Sid": other[0] + each["Sid"]} for other in others for each in read(*other)["Statement"]]
+        policy["Statement"] += [each for other in others for each in read(*other)["Statement"]]
         # MinIO rejects a policy with these keys. The S3 test checks that Spine's requests would meet the conditions.
+        # It also takes at most 2,048 characters, so the names and spaces go.
         policy["Statement"] = [statement for statement in policy["Statement"]
-                               if statement["Sid"] not in ("NeverOverwrite", "NoMultipartUploads")]
+                               if statement.pop("Sid") not in ("NeverOverwrite", "NoMultipartUploads")]
         granted = self.client(service="sts").assume_role(
-            RoleArn=f"arn:aws:iam::000000000000:role/{name}", RoleSessionName=name, Policy=json.dumps(policy),
+            RoleArn=f"arn:aws:iam::000000000000:role/{name}", RoleSessionName=name, Policy=json.dumps(policy, separators=(",", ":")),
             DurationSeconds=7200)["Credentials"]
         return {"AWS_ACCESS_KEY_ID": granted["AccessKeyId"], "AWS_SECRET_ACCESS_KEY": granted["SecretAccessKey"],
                 "AWS_SESSION_TOKEN": granted["SessionToken"]}

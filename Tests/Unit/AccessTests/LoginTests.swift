@@ -113,11 +113,14 @@ import Testing
         }
         #expect(
             paths.symmetricDifference(EntryPoint.methods.keys) == [
-                "/etcdserverpb.Maintenance/Downgrade"
+                "/etcdserverpb.Maintenance/Downgrade",
+                "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+                "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
             ])
         #expect(
             Set(EntryPoint.methods.values.filter { $0.requirement == .anyone }.map(\.name)) == [
                 "Auth/Authenticate", "Auth/AuthStatus", "Members/GetFHIRPorts",
+                "ServerReflection/ServerReflectionInfo",
             ])
     }
 }

@@ -154,6 +154,9 @@ struct DocumentStory {
         let (drops, form) = (pick(true, true, true, false), pick(0, 1, 2, 3))
         let (edit, other) = (pick(0, 0, 0, 1, 2, 3, 4), content())
         guard let sent = held[name] else { return }
+        // With a bucket, an empty Binary may not replace one that has content.
+        let hasContent: Bool = sent["data"] != nil || sent["_data"] != nil
+        guard name.hasPrefix("Doc") || hasContent else { return }
         var isFirst = true
         let changed: JSONValue = (drops ? sent.withoutPrimitiveExtensions : sent).changingObjects {
             for key in ["url", "valueUrl"] {
