@@ -2,6 +2,8 @@
 
 from contextlib import contextmanager
 
+# It needs the system's urllib3, and the libraries bring a newer one.
+import boto3  # noqa: F401
 import pytest
 from FHIR import documents_test as documents
 from FHIR.packages import require_packages
