@@ -116,6 +116,14 @@ extension ChangeReader {
         }
         guard !isNew else { return ChangePlace.Relinked() }
         let changes: [LinkChange] = try await changes(needs, between: before, and: after)
+        // A few people's records are compared whole, which costs less than following everybody's links.
+        let few: Set<String>? = selection.listed.flatMap {
+            $0.count <= Self.namesPerView ? $0 : nil
+        }
+        var followed: [LinkChange] = changes
+        if let few, !changes.isEmpty {
+            followed = try await self.changes(changes, concerning: few, at: after)
+        }
         let isChained: Bool = !needs.interest.guards.isEmpty
         let whole: [String] =
             changes.contains { $0.meetsGuard || isChained && $0.isOfIdentity }
@@ -136,7 +144,17 @@ extension ChangeReader {
             ]
             try add(Array(ends[0].symmetricDifference(ends[1])))
         }
-        let names: Set<String> = selection.patients.union(changes.flatMap(\.names))
+        if few != nil, followed.count < changes.count {
+            for (point, isBefore) in [(before, true), (after, false)] {
+                try await add(
+                    judge(at: point, isBefore: isBefore) { judge in
+                        try types.flatMap {
+                            try judge.searches(of: $0).flatMap { try $0.ownKeys() }
+                        }
+                    })
+            }
+        }
+        let names: Set<String> = selection.patients.union(followed.flatMap(\.names))
         let erased: [Bytes] = changes.filter { $0.isErasure && $0.meetsGuard }.map(\.key)
         try await add(self.keys(of: types, naming: names, orLinkingTo: erased, at: after))
         let doubtful: [Bytes] = try await self.keys(
@@ -145,12 +163,27 @@ extension ChangeReader {
             selection.types.contains(ResourceKey($0)?.type ?? "")
         }
         try add(doubtful + marked)
-        let interim: [Int] = Dictionary(grouping: changes.filter(\.isOfIdentity), by: \.key).values
+        let interim: [Int] = Dictionary(grouping: followed.filter(\.isOfIdentity), by: \.key).values
             .flatMap { $0.dropLast().map(\.time) }
         return ChangePlace.Relinked(
             keys: keys.sorted { $0.lexicographicallyPrecedes($1) },
             marked: Set(marked), doubtful: Set(doubtful), time: changes.map(\.time).max() ?? 0,
             interim: Array(Set(interim).sorted().prefix(Self.interimMax)))
+    }
+
+    /// The changes that name one of the people, or somebody whom another of those changes names.
+    private func changes(_ all: [LinkChange], concerning people: Set<String>, at point: ChangePoint)
+        async throws -> [LinkChange]
+    {
+        var names: Set<String> = try await judge(at: point) { judge in
+            try judge.view.asServer(.patientLookup) { try judge.view.names(ofPeople: people) }
+        }
+        while true {
+            let found: [LinkChange] = all.filter { $0.names.contains(where: names.contains) }
+            let count: Int = names.count
+            names.formUnion(found.flatMap(\.names))
+            if names.count == count { return found }
+        }
     }
 
     /// The selected types of which the partition has a resource in a state.

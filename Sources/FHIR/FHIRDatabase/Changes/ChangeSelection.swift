@@ -20,6 +20,8 @@ package struct ChangeSelection: Sendable {
     let searches: Searches
     /// The patients who have joined or left the selection other than by a merge.
     package var patients: Set<String> = []
+    /// The ids of all the patients whose records are selected, if it lists them.
+    var listed: Set<String>?
     /// The types whose whole selection is compared, because a write to any resource can change it.
     package var comparesAll: [String] = []
     /// The types whose erasures are reported although the policy may have withheld the resource, if the scopes cover the

@@ -66,6 +66,7 @@ struct ExportIncrement: Sendable {
             selection.comparesAll = types.filter(RecordTypes.isLinked)
         }
         selection.namesErased = job.listsPatients ? RecordTypes.shared : Set(types)
+        selection.listed = parameters.patients
         var replica: Partition = partition
         replica.snapshot = PartitionSnapshot()
         if job.group != nil {
@@ -77,6 +78,7 @@ struct ExportIncrement: Sendable {
                     }
                 }
                 selection.patients.formSymmetricDifference(named ?? [])
+                selection.listed = (selection.listed ?? []).union(named ?? [])
             }
         }
         var reader = ChangeReader(selection, in: replica, base: job.base)
