@@ -20,7 +20,7 @@ from NHS import eps_client, people
 from .deployment import CARE_BASE, PDS_BASE
 from .prescriptions import PHARMACIES, signed
 from .rest import REST
-from .timing import PAUSE_SECONDS, POLL_SECONDS
+from .timing import PAUSE_SECONDS, POLL_SECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually, in_background, require
 
 if TYPE_CHECKING:
@@ -168,6 +168,8 @@ class Lives:
         world.insist("user", "grant-role", user, ROLE)
         self.world, self.stops = world, threading.Event()
         self.service, self.reviewer = (REST(world.deployment, each) for each in (world.connections, world.reviewer_connections))
+        # A kick-off reads every change since the last one, in two bases.
+        self.exporter = REST(world.deployment, world.connections, 5 * REQUEST_SECONDS)
         self.numbers: set[str] = set()
         self.client = in_background(self._run)
 
@@ -193,7 +195,7 @@ class Lives:
                 return
 
     def _send(self, method: str, path: str, *rest: Any) -> Any:
-        return self.service.answer(method, f"/{CARE_BASE}/{path}", *rest)
+        return self.exporter.answer(method, f"/{CARE_BASE}/{path}", *rest)
 
     def _check_copy(self, follower: copies.ExportFollower, number: str) -> None:
         """Summaries enter and leave the copy without being written. An upload that timed out may still be applied, so it tries again."""
