@@ -125,7 +125,7 @@ def test_templates_pass_shellcheck_and_get_their_variables():
 def test_tofu_accepts_the_module(module, words):
     with check(f"tofu {words[0]}"):
         output = run(*TOFU, *words, "-no-color", cwd=module)
-        assert "Warning" not in output and (words != ["test"] or "10 passed, 0 failed" in output), output
+        assert "Warning" not in output and (words != ["test"] or "11 passed, 0 failed" in output), output
 
 
 @with_provider
