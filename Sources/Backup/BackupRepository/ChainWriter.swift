@@ -72,6 +72,11 @@ package struct ChainWriter: Sendable {
             head = found
             return
         }
+        // A lifecycle rule may have archived a whole chain, even another cluster's. A new one must not start beside it.
+        guard head == nil, let last = listed.last else { return }
+        do { _ = try await last.read(from: store) } catch let problem as BackupProblem {
+            if problem.kind == .unreadable { throw problem }
+        }
     }
 
     private func valid(_ entry: ListedManifest) async throws -> StoredManifest? {

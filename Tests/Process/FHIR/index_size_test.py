@@ -91,10 +91,11 @@ def test_the_progress_does_not_wait_for_a_count_of_all_records(clusters):
         assert server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": [
             {"resource": {"resourceType": "Patient", "id": f"p{n}"}, "request": {"method": "PUT", "url": f"Patient/p{n}"}}
             for n in range(first, first + 500)]}).status == 200
+    # A base of this size gets one more record, in the background.
+    eventually("the mark of identity records", lambda: "$identities" in cluster.ok("get", "--keyspace", "fhir", "--prefix", "$identities"))
     first, *_, last = (reindexing.progress(server) for _ in range(20))
     assert (first["status"], first.get("counting")) == ("complete", True) and first["records"] < size
-    # The base may also have the mark of complete identity records by now.
-    assert "counting" not in last and last["records"] - before in (size, size + 1)
+    assert "counting" not in last and last["records"] == before + size + 1
 
 
 REFUSED = """

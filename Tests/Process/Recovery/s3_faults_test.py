@@ -112,7 +112,9 @@ def expect_conditional_writes(proxy):
         assert {(method, "?" in path, condition) for method, path, condition in proxy.writes} == {("PUT", False, "*")}
         denied = [statement.get("Condition") for statement in json.loads((s3.ROOT / "Cluster/iam/cluster.json").read_text())["Statement"]
                   if statement["Effect"] == "Deny" and "s3:PutObject" in statement["Action"]]
-        assert denied[:2] == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}]
+        assert denied == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}},
+                          {"StringEquals": {"s3:x-amz-storage-class": ["GLACIER", "DEEP_ARCHIVE", "INTELLIGENT_TIERING"]}},
+                          {"Null": {"s3:x-amz-server-side-encryption-customer-algorithm": "false"}}, None]
 
 
 def test_members_write_only_what_their_role_allows(site, server, proxy):
@@ -152,6 +154,9 @@ def test_an_unreadable_version_is_only_damage(site, server, proxy):
         plant_next_manifests()
         with site.restored(url, "--latest", "--trusted-before", trusted, ctl=team) as target:
             assert records(target) == records(source)
+    with check("no new chain starts beside one that is archived whole"):
+        proxy.unreadable |= {each["ETag"]: ARCHIVED for each in versions(server, "cold/manifests/")}
+        assert "InvalidObjectState" in site.ctl.fails(*enable, url)
 
 
 def test_an_archived_document_is_only_damage(site, server, proxy):
