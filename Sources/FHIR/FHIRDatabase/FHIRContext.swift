@@ -1,5 +1,6 @@
 import FHIRSearch
 import NIOCore
+import ResourceLimits
 import Telemetry
 
 /// What the layers below a handler know of the request that the current task serves. It is the request's only
@@ -18,6 +19,10 @@ package final class FHIRContext: Sendable {
         /// The views only feed a write, whose commit checks what they have read.
         var isRechecking: Bool = false
         var ticket: CriteriaQueue.Ticket?
+        /// Keeps what the reads of this part of the request return.
+        package var memory: MemoryCharge?
+
+        package var account: RequestAccount? { memory?.account }
     }
 
     /// nil in background work, such as the indexer and the Subscription dispatcher.
@@ -39,4 +44,8 @@ package final class FHIRContext: Sendable {
 
 extension RequestTrace {
     package static var current: RequestTrace? { FHIRContext.current?.values.trace }
+}
+
+extension RequestAccount {
+    package static var current: RequestAccount? { FHIRContext.current?.values.account }
 }

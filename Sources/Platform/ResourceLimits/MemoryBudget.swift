@@ -7,6 +7,10 @@ import Synchronization
 /// first the stalled ones, longest stalled first, then those more than twice as large as the one
 /// that asks, largest first. If that would not free enough, nothing is evicted and the reservation
 /// is refused. A client that holds memory therefore loses it before other clients are refused.
+///
+/// The memory of a `RequestAccount` cannot be evicted, so large ones have shares: the largest may take half of the budget,
+/// and the others three eighths together. The largest can therefore finish while the others are refused, and an eighth
+/// is left for small requests.
 package final class MemoryBudget: Sendable {
     /// What reserved bytes are used for.
     package enum Use: String, CaseIterable, Sendable {
@@ -44,8 +48,16 @@ package final class MemoryBudget: Sendable {
         var entries: [ObjectIdentifier: Entry] = [:]
         /// The sum of the entries' `countedBytes`.
         var usedBytes = 0
+        /// The bytes of the accounts above a 256th of the budget.
+        var largeRequests: [ObjectIdentifier: Int] = [:]
         var refusals = 0
         var evictions = 0
+
+        /// Of all but the largest, if this one had that size.
+        func sharedBytes(with id: ObjectIdentifier, at bytes: Int) -> Int {
+            let others = largeRequests.lazy.filter { $0.key != id }.map(\.value)
+            return others.reduce(bytes, +) - others.reduce(bytes, max)
+        }
     }
 
     /// Time without progress after which a request or a response counts as stalled. It matters only
@@ -62,10 +74,13 @@ package final class MemoryBudget: Sendable {
         self.now = now
     }
 
+    /// The memory of one request. The least is enough to replace the largest resource.
+    package var requestBytesMax: Int { max(limitBytes / 2, 192 << 20) }
+
     /// For error messages.
     package var exhaustedMessage: String {
-        "the server's memory for requests and responses is exhausted (--request-memory-bytes is "
-            + "\(limitBytes)); retry later or at another member"
+        "the server is overloaded: its memory for requests and responses is exhausted "
+            + "(--request-memory-bytes is \(limitBytes)); retry later or at another member"
     }
 
     package var statistics: Statistics {
@@ -89,10 +104,13 @@ package final class MemoryBudget: Sendable {
                 state.entries[id]
                 ?? Entry(use: reservation.use, lastProgress: now, evict: reservation.evict)
             let growth = bytes - entry.bytes
+            let isLarge: Bool = reservation.isOfRequest && bytes > limitBytes / 256
             if growth > 0 {
                 let missing = growth - (limitBytes - state.usedBytes)
                 let victims: [ObjectIdentifier]? =
-                    if entry.isEvicted {
+                    if entry.isEvicted
+                        || isLarge && state.sharedBytes(with: id, at: bytes) > limitBytes / 8 * 3
+                    {
                         nil
                     } else if missing > 0 {
                         Self.victims(in: state, toFree: missing, for: id, of: bytes, now: now)
@@ -111,6 +129,7 @@ package final class MemoryBudget: Sendable {
             entry.bytes = bytes
             state.usedBytes += entry.countedBytes
             state.entries[id] = bytes > 0 ? entry : nil
+            if reservation.isOfRequest { state.largeRequests[id] = isLarge ? bytes : nil }
             return true
         }
         for evict in evictions { evict() }
@@ -122,6 +141,7 @@ package final class MemoryBudget: Sendable {
         _ = state.withLock { state in
             let entry = state.entries.removeValue(forKey: id)
             state.usedBytes -= entry?.countedBytes ?? 0
+            state.largeRequests[id] = nil
             return entry
         }
     }

@@ -10,6 +10,8 @@ package final class MemoryReservation: Sendable {
     package let budget: MemoryBudget
     let use: MemoryBudget.Use
     let evict: (@Sendable () -> Void)?
+    /// It belongs to a `RequestAccount`.
+    let isOfRequest: Bool
     private let reservedBytes = Atomic(0)
 
     /// - Parameter evict: called on any thread when the budget takes the bytes back. The owner must
@@ -19,7 +21,11 @@ package final class MemoryReservation: Sendable {
     ) {
         self.budget = budget
         self.use = use
-        self.evict = evict
+        (self.evict, isOfRequest) = (evict, false)
+    }
+
+    init(ofRequestIn budget: MemoryBudget) {
+        (self.budget, use, evict, isOfRequest) = (budget, .processing, nil, true)
     }
 
     deinit {

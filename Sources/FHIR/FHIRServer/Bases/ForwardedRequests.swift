@@ -2,6 +2,7 @@ import struct Foundation.Data
 import FHIRDatabase
 import NIOCore
 import RPC
+import ResourceLimits
 import SwiftProtobuf
 import Synchronization
 import Telemetry
@@ -41,8 +42,11 @@ package final class ForwardedRequests: Sendable {
                 ForwardedCall(writer) { request, call in Task { await self.serve(request, call) } }
             },
             MethodPath.FHIRForwarding.partition: .unary { [self] message, call, reply in
+                let charge: MemoryCharge? = server.withLock { $0?.responder.memory }
+                    .map { MemoryCharge(to: RequestAccount(in: $0)) }
                 let task = Task {
-                    await FHIRContext { $0.trace = call.trace }.run {
+                    defer { charge?.end() }
+                    await FHIRContext { ($0.trace, $0.memory) = (call.trace, charge) }.run {
                         await serve(partitionCall: message, reply)
                     }
                 }
@@ -81,10 +85,12 @@ package final class ForwardedRequests: Sendable {
                 facade?.base ?? head.baseName, confirming: true)
         else { return call.refuse() }
         let trace: RequestTrace? = common.beginTrace(of: head)
+        let charge = MemoryCharge(to: RequestAccount(in: common.memory))
         let response: ServerResponse = await FHIRContext {
-            ($0.trace, $0.arrival) = (trace, arrival)
+            ($0.trace, $0.arrival, $0.memory) = (trace, arrival, charge)
         }
         .run { await common.serving(base).serve(head, facade, from: call) }
+        charge.end()
         trace?.end(with: response, to: head, from: call)
         await call.send(response)
     }

@@ -67,7 +67,10 @@ struct FHIRResponder: Sendable {
         if !hasSettings { hasSettings = await updates.awaitConfirmation() }
         let responder: FHIRResponder = current
         let trace: RequestTrace? = responder.beginTrace(of: head)
+        let charge = MemoryCharge(to: RequestAccount(in: memory))
+        defer { charge.end() }
         let context = FHIRContext {
+            $0.memory = charge
             ($0.trace, $0.arrival, $0.loop) = (trace, RequestArrival(), loop)
         }
         var response: ServerResponse = await FHIRContext.$current.withValue(context) {
