@@ -52,12 +52,6 @@ package struct FHIRLimits: Sendable {
     /// The same for the records that the server reads for a write by itself, such as the version whose labels an update
     /// keeps. These retries pause for up to 200 ms.
     package var rereadsMax = 50
-    /// Bytes of all requests being worked on, a request without a body counting as
-    /// `requestBytesMin`. Beyond, requests wait in the order of their arrival.
-    package var admittedBytesMax = 64 << 20
-    package var requestBytesMin = 64 << 10
-    /// Requests that wait for admission; further ones are refused.
-    package var waitingRequestsMax = 1_024
     /// Seconds that a client has to send a body; then the request is refused.
     package var bodySecondsMax = 60
     /// A further connection replaces one that has not sent a request yet, or is closed.

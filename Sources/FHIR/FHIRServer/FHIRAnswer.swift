@@ -26,7 +26,7 @@ struct FHIRAnswer: Sendable, HoldsRecords {
     var headers: [String: String] = [:]
     /// For a `body` that is not a resource. It is then always written as JSON.
     var contentType: String?
-    /// Sent in place of `body`, after the request has left the admission gate.
+    /// Sent in place of `body`.
     var stream: FHIRStream?
 
     init(status: Int, body: JSONValue? = nil) {

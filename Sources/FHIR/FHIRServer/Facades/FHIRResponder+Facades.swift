@@ -138,11 +138,6 @@ extension FHIRResponder {
         let processing = body.map { _ in MemoryReservation(.processing, in: memory) }
         processing?.forceResize(to: body?.bytes.count ?? 0)
         defer { processing?.forceResize(to: 0) }
-        let weight: Int = max(
-            service.db.limits.requestBytesMin,
-            body?.bytes.withUnsafeBytes(BodyDecoder.weight(of:)) ?? 0)
-        if !gate.enterAtOnce(weight), await !gate.enter(weight) { throw tooManyWaiting }
-        defer { gate.leave(weight) }
         do {
             return store.addingWarnings(
                 to: try await handler(store, body ?? .empty), listsPatients: listsPatients)

@@ -18,16 +18,11 @@ struct FHIRResponder: Sendable {
 
     /// What the responders of one listener share.
     final class Listener: Sendable {
-        let gate: AdmissionGate
         let memory: MemoryBudget
         /// For the settings of one generation.
         let updated = Mutex<(generation: Int, service: FHIRService)?>(nil)
 
         init(_ settings: FHIRServerSettings) {
-            gate = AdmissionGate(
-                // Parsed JSON takes several times the bytes of its text.
-                capacity: min(settings.limits.admittedBytesMax, settings.memory.limitBytes / 4),
-                waitersMax: settings.limits.waitingRequestsMax)
             memory = settings.memory
         }
     }
@@ -43,18 +38,10 @@ struct FHIRResponder: Sendable {
         listener = Listener(settings)
     }
 
-    var gate: AdmissionGate { listener.gate }
     var memory: MemoryBudget { listener.memory }
     var limits: FHIRLimits { service.limits }
 
     private var cors: CORSPolicy { service.settings.cors }
-
-    var tooManyWaiting: FHIRFailure {
-        FHIRFailure(
-            503, .throttled,
-            "Not done: more than \(limits.waitingRequestsMax) requests are waiting",
-            retryAfterSeconds: 1)
-    }
 
     /// Serves a request that has reached this member from its client.
     ///
@@ -284,52 +271,42 @@ struct FHIRResponder: Sendable {
         if method == .put || method == .patch
             || method == .post && (head.hasBody || !route.allowsEmptyBody)
         {
-            // Before admission, so that a client that sends slowly keeps no other request waiting.
             body = try await ReceivedBody(
                 of: request, head, from: &upload, db: service.db, reservation: processing)
         }
         processing.forceResize(to: body?.byteCount ?? 0)
-        let weight: Int = body?.weight ?? 0
 
         let client = upload.client
-        var response: ServerResponse?
-        var content: FHIRAnswer?
-        _ = await gate.withAdmission(weight: max(limits.requestBytesMin, weight)) {
-            do throws(FHIRFailure) {
-                var request = request
-                request.takesStoredText = encoder.takesStoredText(request)
-                try body?.decode(into: &request)
-                if case .form = request.body {
-                    encoder.apply(request.parameters)
-                    try encoder.checkAcceptable(request)
-                }
-                let answer = try await service.perform(request, from: client)
-                body = nil
-                if let resource = answer.body,
-                    !answer.documents.isEmpty || encoder.sendsContent(of: resource, to: request)
-                {
-                    content = answer
-                    return
-                }
-                response = try await EventLoopExecutor.leave(
-                    unless: answer.bytesRead <= EventLoopExecutor.briefBytesMax
-                ) { () throws(FHIRFailure) in
-                    try encoder.response(answer, to: request, memory: memory, client: client)
-                }
-            } catch {
-                // After a 5xx, the write may have been applied.
-                if error.status < 500 { body?.discard() }
-                service.audit?.noteFailure(error, of: request)
-                response = encoder.response(error)
+        let response: ServerResponse
+        do throws(FHIRFailure) {
+            var request = request
+            request.takesStoredText = encoder.takesStoredText(request)
+            try body?.decode(into: &request)
+            if case .form = request.body {
+                encoder.apply(request.parameters)
+                try encoder.checkAcceptable(request)
             }
-        }
-        // After admission, so that a slow bucket keeps no other request waiting.
-        if let content, let resource = content.body {
-            return try await EventLoopExecutor.leave { [encoder] () throws(FHIRFailure) in
-                try await download(content, resource, to: request, head, encoder, client: client)
+            let answer = try await service.perform(request, from: client)
+            body = nil
+            if let resource = answer.body,
+                !answer.documents.isEmpty || encoder.sendsContent(of: resource, to: request)
+            {
+                // The response may wait long for the bucket or the client.
+                request.body = .none
+                return try await EventLoopExecutor.leave { [encoder] () throws(FHIRFailure) in
+                    try await download(answer, resource, to: request, head, encoder, client: client)
+                }
             }
+            response = try await EventLoopExecutor.leave(
+                unless: answer.bytesRead <= EventLoopExecutor.briefBytesMax
+            ) { () throws(FHIRFailure) in
+                try encoder.response(answer, to: request, memory: memory, client: client)
+            }
+        } catch {
+            // After a 5xx, the write may have been applied.
+            if error.status < 500 { body?.discard() }
+            throw error
         }
-        guard let response else { throw tooManyWaiting }
         // The response to a write is the only record of its outcome, so it is never dropped.
         return try response.reserved(
             in: memory, client: client, mayDrop: method == .get || route.isSearchByPost)
