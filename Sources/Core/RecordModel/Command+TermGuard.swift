@@ -6,6 +6,7 @@ import Primitives
 extension Command.Body {
     var needsLevelSix: Bool {
         if case .transfer(let command) = self { return command.step == .discard }
+        if case .lease(let command) = self, case .inSteps = command { return true }
         return guardsTerms || hasUnion
     }
 

@@ -78,8 +78,9 @@ package struct KeyspaceMetadata: Hashable, Sendable {
         for _ in 0..<(try reader.readCount("leases", elementBytesMin: 9)) {
             let at = reader.offset
             let id = LeaseID(try reader.read(Int64.self, "lease.id"))
-            let seconds = try reader.readPositive("lease.seconds")
-            guard id != .none, leases.last.map({ $0.id < id }) ?? true, seconds <= Lease.secondsMax,
+            let seconds = Int64(bitPattern: try reader.readVarint("lease.seconds"))
+            guard id != .none, leases.last.map({ $0.id < id }) ?? true,
+                0...Lease.secondsMax ~= seconds,
                 leases.count < Self.leasesMax
             else { throw .invalid(field: "lease", offset: at) }
             leases.append(

@@ -24,7 +24,7 @@ package struct Lease: Hashable, Sendable {
     package static let secondsMax: Int64 = 9_000_000_000
 
     package var id: LeaseID
-    /// Granted, in seconds; 1 to `secondsMax`.
+    /// Granted, in seconds; 1 to `secondsMax`, or 0 once it `isEnding`.
     package var seconds: Int64
     /// Index of the entry that granted the lease, or took back a checkpoint for a keep-alive: a
     /// decision about the lease names it, and is refused once it is another.
@@ -41,6 +41,10 @@ package struct Lease: Hashable, Sendable {
         self.generation = generation
         self.remainingSeconds = remainingSeconds
     }
+
+    /// It has been revoked or has expired, and some of its keys await deletion (`LeaseCommand.inSteps`).
+    /// Having no time left, it goes on ending under another leader, in a mirror and after a restore.
+    package var isEnding: Bool { seconds == 0 }
 }
 
 /// How much of a lease is left, as its leader sees it.
@@ -73,6 +77,17 @@ package enum LeaseCommand: Hashable, Sendable {
     case openSession(LeaseID, seconds: Int64)
     /// Revokes it, if it is one.
     case closeSession(LeaseID)
+    /// A command that `endsLease`, bounded by `CommandLimits.changeBytesMax`. Beyond that it deletes only the first
+    /// keys, and the leader's expiries delete the others (docs/decisions/0024-lease-expiry.md). Needs cluster level 6.
+    indirect case inSteps(LeaseCommand)
+
+    /// The lease that a revoke, an expiry or the closing of a session ends at once.
+    package var endsLease: LeaseID? {
+        switch self {
+        case .revoke(let id), .expire(let id, _, _), .closeSession(let id): id
+        case .grant, .checkpoint, .renew, .openSession, .inSteps: nil
+        }
+    }
 
     /// Leases in one checkpoint: etcd's `maxLeaseCheckpointBatchSize`.
     package static let checkpointsMax = 1_000
@@ -82,6 +97,8 @@ package enum LeaseResult: Hashable, Sendable {
     case granted(Lease)
     /// Revoked or expired.
     case ended
+    /// The lease `isEnding`. Clients are answered only once it has ended.
+    case ending
     case checkpointed
     case renewed
 }

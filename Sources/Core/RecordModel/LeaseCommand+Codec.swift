@@ -10,6 +10,7 @@ extension LeaseCommand {
         static let renew: UInt8 = 5
         static let openSession: UInt8 = 6
         static let closeSession: UInt8 = 7
+        static let inSteps: UInt8 = 8
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -47,10 +48,13 @@ extension LeaseCommand {
         case .closeSession(let id):
             writer.write(Tag.closeSession)
             writer.write(UInt64(bitPattern: id.rawValue))
+        case .inSteps(let end):
+            writer.write(Tag.inSteps)
+            end.encode(into: &writer)
         }
     }
 
-    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader, isNested: Bool = false) throws(DecodingFailure) {
         let at = reader.offset
         switch try reader.read(UInt8.self, "lease command") {
         case Tag.grant:
@@ -84,6 +88,10 @@ extension LeaseCommand {
             self = .openSession(
                 try reader.readLeaseID(), seconds: try reader.readZigzag("seconds"))
         case Tag.closeSession: self = .closeSession(try reader.readLeaseID())
+        case Tag.inSteps where !isNested:
+            let end = try LeaseCommand(decoding: &reader, isNested: true)
+            guard end.endsLease != nil else { throw .invalid(field: "lease command", offset: at) }
+            self = .inSteps(end)
         default: throw .invalid(field: "lease command", offset: at)
         }
     }

@@ -39,6 +39,9 @@ package struct CommandLimits: Hashable, Sendable {
     /// `CommandRefusal.changeTooLarge`, and nothing is changed.
     package var changeBytesMax: Int
 
+    /// The same of one entry that deletes keys of a lease that `isEnding`: 4 MiB, so that other writes hardly wait.
+    package var leaseStepBytes: Int { changeBytesMax / 32 }
+
     /// Postings and records that a batch's conditions and checks may read to find terms without rows. At the limit:
     /// `CommandRefusal.lookupTooCostly`, and nothing is changed.
     package var lookupStepsMax = 100_000

@@ -61,6 +61,7 @@ extension Command.Body {
         // A restore that an alarm has stopped must be able to roll back.
         case .restore(.abort): false
         case .lease(.grant), .lease(.revoke), .lease(.openSession), .lease(.closeSession): true
+        case .lease(.inSteps(let end)): Command.Body.lease(end).isAskedForByClients
         case .retention(.set), .retention(.release): true
         case .retention(.openSnapshot), .retention(.closeSnapshot): true
         // What is to be kept must not end because members differ. It lets nothing go meanwhile.

@@ -182,8 +182,7 @@ extension SecuredStore {
         guard !leases.isEmpty else { return executor(context, completion) }
         @Sendable func firstDenied(_ reader: RecordReader) throws(RecordReadFailure) -> Bytes? {
             for lease in Set(leases) {
-                if let key = try reader.keys(of: lease).first(where: { !writable.covers(.key($0)) })
-                {
+                if let key = try reader.firstKey(of: lease, where: { !writable.covers(.key($0)) }) {
                     return key
                 }
             }

@@ -46,7 +46,7 @@ extension EtcdService {
             case .failure(.leaseExists) where id == 0:
                 grant(0, seconds: seconds, keyspace, call)
             case .failure(let refusal): call.fail(EtcdError(refusal))
-            case .success(.ended), .success(.checkpointed), .success(.renewed):
+            case .success(.ended), .success(.ending), .success(.checkpointed), .success(.renewed):
                 preconditionFailure("a grant was answered as something else")
             }
         }

@@ -143,7 +143,7 @@ struct CommandGenerator {
         case 5: return .openSession(id, seconds: number())
         case 6: return .closeSession(id)
         case 0: return .grant(id, seconds: number())
-        case 1: return .revoke(id)
+        case 1: return term.rawValue % 2 == 0 ? .revoke(id) : .inSteps(.revoke(id))
         case 2: return .expire(id, generation: generation, term: term)
         case 3:
             let checkpoints = list(max: 4) { generator in

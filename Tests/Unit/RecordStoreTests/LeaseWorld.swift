@@ -268,7 +268,7 @@ final class LeaseWorld {
                 case .expire: count("expiries proposed")
                 case .checkpoint: count("checkpoints proposed")
                 case .renew: count("renewals proposed")
-                case .grant, .revoke, .openSession, .closeSession: break
+                case .grant, .revoke, .openSession, .closeSession, .inSteps: break
                 }
                 propose(command, from: place)
             case .answer(let token, let answer):

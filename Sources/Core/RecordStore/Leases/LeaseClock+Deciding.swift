@@ -14,7 +14,7 @@ extension LeaseClock {
         _ token: UInt64, _ id: LeaseID, confirmedIn confirmedTerm: Term, now: MonotonicTime
     ) -> [LeaseEffect] {
         guard let term, term == confirmedTerm else { return [.answer(token, .notLeader)] }
-        guard var slot = slots[id] else { return [.answer(token, .notFound)] }
+        guard var slot = slots[id], !slot.lease.isEnding else { return [.answer(token, .notFound)] }
         if slot.isExpiring {
             waiting[id, default: []].append(token)
             return []
@@ -59,7 +59,7 @@ extension LeaseClock {
             slot.queuedAt = .distantFuture
             defer { slots[item.id] = slot }
             guard let term else {
-                slot.deadline = now.adding(seconds: slot.lease.seconds)
+                slot.deadline = now.adding(seconds: max(1, slot.lease.seconds))
                 enqueue(item.id, &slot, at: slot.deadline)
                 continue
             }
@@ -114,6 +114,7 @@ extension LeaseClock {
             slots[id]?.isRenewing = false
             // Those that wait for its end go on waiting.
             return slot.isExpiring ? [] : answerWaiting(id, .notLeader)
+        case .inSteps(let end): return proposalFailed(end, now: now)
         case .checkpoint, .grant, .revoke, .openSession, .closeSession:
             // The next checkpoint makes up for a lost one.
             return []

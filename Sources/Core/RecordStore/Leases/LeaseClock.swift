@@ -174,7 +174,8 @@ package struct LeaseClock: Sendable {
             scheduleCheckpoint(&slot, now)
             enqueue(lease.id, &slot, at: slot.lookAt)
             slots[lease.id] = slot
-            return answerWaiting(lease.id, .renewed(seconds: lease.seconds))
+            return answerWaiting(
+                lease.id, lease.isEnding ? .notFound : .renewed(seconds: lease.seconds))
         case .checkpointed(let lease):
             slots[lease.id]?.lease = lease
             slots[lease.id]?.mayBeCheckpointed = true

@@ -33,22 +33,33 @@ extension RecordReader {
     package func keys(
         of id: LeaseID, _ limits: AnswerLimits = .read
     ) throws(RecordReadFailure) -> [Bytes] {
-        let shard = try shard()
         var keys: [Bytes] = []
         var bytes = 0
-        try reading { () throws(RecordStoreError) in
+        let excess = try firstKey(of: id) { key in
+            keys.append(key)
+            bytes += Record.overheadBytes + key.count
+            return bytes > limits.bytesMax
+        }
+        if excess != nil { throw .refused(.answerTooLarge(limit: limits.bytesMax)) }
+        return keys
+    }
+
+    /// Returns the lowest key of a lease that matches, however many keys it has.
+    package func firstKey(
+        of id: LeaseID, where matches: (Bytes) -> Bool
+    ) throws(RecordReadFailure) -> Bytes? {
+        let shard = try shard()
+        return try reading { () throws(RecordStoreError) -> Bytes? in
             let cursor = try shard.tables.cursor(layout.leaseKeys(of: id))
-            while let raw = cursor.key, bytes <= limits.bytesMax,
-                !shard.isGivenUp(after: keys.count)
-            {
+            var count = 0
+            while let raw = cursor.key, !shard.isGivenUp(after: count) {
                 let key = try layout.key(ofLeaseKey: raw)
-                keys.append(key)
-                bytes += Record.overheadBytes + key.count
+                if matches(key) { return key }
+                count += 1
                 try cursor.advance()
             }
+            return nil
         }
-        if bytes > limits.bytesMax { throw .refused(.answerTooLarge(limit: limits.bytesMax)) }
-        return keys
     }
 }
 
@@ -75,7 +86,7 @@ extension ShardView {
         let cursor = try tables.cursor(rows)
         while leases.count < limit, let raw = cursor.key, !isGivenUp(after: leases.count) {
             let id = try layout.id(ofLease: raw)
-            leases.append(try StoredLease.decode(cursor.value, id: id, under: raw))
+            leases.append(try StoredLease.decode(cursor.value, id: id, under: raw).lease)
             try cursor.advance()
         }
         return leases

@@ -121,11 +121,7 @@ extension ShardWriter {
             }
         }
         let leases = try reading { () throws(RecordStoreError) in try shard.leases() }
-        let ids = Set(leases.map(\.id))
-        for (row, _) in try storedRows(in: [layout.leaseKeysRange]) {
-            let id = try reading { () throws(RecordStoreError) in try layout.id(ofLeaseKey: row) }
-            if !ids.contains(id) { pending.delete(row) }
-        }
+        try detachKeys(fromLeasesOtherThan: Set(leases.map(\.id)))
     }
 
     private func rows(of sessions: [SessionCopy]) throws(RecordReadFailure) -> [(Bytes, Bytes)] {

@@ -18,11 +18,7 @@ extension ShardWriter {
         let ids = Set(kept.leases.map(\.id))
         if layout.startsClosed {
             // The rows have attached themselves, also to leases that the backup lacks.
-            for (row, _) in try storedRows(in: [layout.leaseKeysRange]) {
-                let id = try reading { () throws(RecordStoreError) in try layout.id(ofLeaseKey: row)
-                }
-                if !ids.contains(id) { pending.delete(row) }
-            }
+            try detachKeys(fromLeasesOtherThan: ids)
         } else if !ids.isEmpty {
             try reading { () throws(RecordStoreError) in
                 try shard.forEachNewest(in: .everything) { record in

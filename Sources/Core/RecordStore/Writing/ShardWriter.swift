@@ -261,7 +261,7 @@ final class ShardWriter {
     }
 
     /// What `body` changes is one change of the shard, at one revision, whatever its size: the end of
-    /// a lease must not be refused because it holds many keys, and a batch has been measured before.
+    /// a lease must not be refused, and it has been measured before, as a batch has.
     func changing<Result>(
         _ body: () throws(RecordReadFailure) -> Result
     ) throws(RecordReadFailure) -> Result {

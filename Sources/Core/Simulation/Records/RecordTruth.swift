@@ -272,6 +272,8 @@ struct RecordTruth {
                 return outcome.isRefused = true
             }
             leases[id]?.generation = entry.index
+        // No lease of a run is too large for one step.
+        case .inSteps(let end): perform(end, entry, time, &outcome)
         case .checkpoint: break
         }
     }

@@ -173,8 +173,9 @@ package final class GroupHistory {
             if !plan.keepsErased { expunged.note(row) }
             if row.transaction != nil { keyspace.hasLaterTransactions = true }
             if row.lease != .none {
+                // The target may lie before the lease began to end.
                 leased[Bytes(row.key)] =
-                    leases[row.lease]
+                    leases[row.lease].flatMap { $0.isEnding ? nil : $0 }
                     ?? Lease(id: row.lease, seconds: Self.unknownLeaseSeconds, generation: .zero)
             } else if !leased.isEmpty {
                 leased[Bytes(row.key)] = nil

@@ -10,14 +10,18 @@ import Synchronization
 final class Proposer: NodeComponent {
     let context: NodeContext
     let completions = CompletionTable()
-    private let reads: ReadCoordinator
+    let reads: ReadCoordinator
+    private let levels: LevelTracker
     /// Starts at random. A restored volume repeats incarnation numbers, and its log still holds the proposals of
     /// the first start with that number: a result for one of those must not match a new proposal.
     private let sequence: Atomic<UInt64>
 
-    init(_ context: NodeContext, reads: ReadCoordinator, firstSequence: UInt64) {
+    init(
+        _ context: NodeContext, reads: ReadCoordinator, levels: LevelTracker, firstSequence: UInt64
+    ) {
         self.context = context
         self.reads = reads
+        self.levels = levels
         sequence = Atomic(firstSequence)
     }
 
@@ -37,6 +41,9 @@ final class Proposer: NodeComponent {
         _ body: Command.Body, to keyspace: KeyspaceID, by actor: String? = nil,
         completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void
     ) {
+        if case .lease(let command) = body, let lease = command.endsLease, levels.durable >= .six {
+            return submit(end: command, of: lease, to: keyspace, by: actor, completion: completion)
+        }
         let store = stores[keyspace.group]
         // It would be carried out, and its client could not be told how.
         guard store?.takes(body) != false else {
