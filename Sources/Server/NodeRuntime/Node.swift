@@ -17,6 +17,7 @@ package final class Node: Sendable {
     let storage: NodeStorage
     let stateGuard: StateGuard
     let reads: ReadCoordinator
+    let probes: ReadinessProbes
     let proposer: Proposer
     let replicator: Replicator
     let leases: LeaseManager
@@ -115,13 +116,16 @@ package final class Node: Sendable {
                 electionTimeout: configuration.electionTimeout, stateGuard: stateGuard))
         locks = LockWaits(context, feeds: watching.feed.feeds)
         reads = ReadCoordinator(context, stateGuard: stateGuard)
-        proposer = Proposer(context, reads: reads, firstSequence: generator.next() >> 1)
+        probes = ReadinessProbes(context, reads: reads)
+        let levels = LevelTracker(directory.identity.level)
+        proposer = Proposer(
+            context, reads: reads, levels: levels, firstSequence: generator.next() >> 1)
         alarms = AlarmManager(context, proposer: proposer, reads: reads, roster: roster) {
             later.node?.sickness.enforce()
         }
         level = LevelManager(
             context: context, proposer: proposer, reads: reads, directory: directory,
-            levels: LevelTracker(directory.identity.level))
+            levels: levels)
 
         let groups = try GroupSetup.openGroups(
             configuration, context.origin, replicas: recovered.replicas,

@@ -91,6 +91,7 @@ final class Applier: Sendable {
     /// The thread's body: returns when the mailbox is closed and empty and all is applied, or after a failure: a state
     /// machine that could not apply an entry must not go on to the next.
     func run() {
+        lane.processor.attach()
         var events: [ApplyEvent] = []
         var line = ApplyLine()
         // What has come since for groups that are to be held, or are.

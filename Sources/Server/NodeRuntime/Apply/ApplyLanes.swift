@@ -5,6 +5,7 @@ import Synchronization
 struct ApplyLane: Sendable {
     var mailbox = Mailbox<ApplyEvent>(capacity: NodeLimits.internalMailbox)
     let activity = DiskActivity()
+    let processor = ProcessorUse()
     let busyNanoseconds = Counter()
 }
 
@@ -37,6 +38,11 @@ final class ApplyLanes: Sendable {
             return next
         }
         return lanes[index].mailbox.postRegardless(event)
+    }
+
+    /// Whether the group's thread is computing, so that the disk is not what the group waits for.
+    func isBusy(with group: GroupID) -> Bool {
+        assigned.withLock { $0[group] }.map { lanes[$0].processor.isBusy } ?? false
     }
 
     func close() { for lane in lanes { lane.mailbox.close() } }

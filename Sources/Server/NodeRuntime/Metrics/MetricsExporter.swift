@@ -222,7 +222,7 @@ final class MetricsExporter: NodeComponent {
         ).write(into: &text)
         for line in zones.zoneMetrics + prober.probeMetrics { line.write(into: &text) }
         for line in memberLines + diskLines { line.write(into: &text) }
-        for line in metrics.stalls.lines { line.write(into: &text) }
+        for line in metrics.stalls.lines(context.mailboxes.apply) { line.write(into: &text) }
         single(
             "etcd_mvcc_db_total_size_in_bytes", "Bytes of the state on disk and in memory.",
             "gauge", storage.stateBytes)

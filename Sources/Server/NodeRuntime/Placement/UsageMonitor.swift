@@ -69,7 +69,7 @@ final class UsageMonitor: NodeComponent, UsageAccounting {
         var sample = UsageWindow.Sample(seconds: UsageBoard.seconds)
         sample.cpuSeconds = ProcessStatistics.cpuSeconds
         sample.applySeconds = context.mailboxes.apply.sampleBusiestSeconds()
-        sample.stalls = context.metrics.stalls.summary
+        sample.stalls = context.metrics.stalls.summary(context.mailboxes.apply)
         for group in context.stores.keys {
             let status = context.board.status(of: group)
             // A replica without a leader has not learned the commit index yet.

@@ -396,7 +396,7 @@ extension ConsensusLoop {
             default: logger.warning("alarm", metadata: metadata)
             }
         }
-        environment.metrics.stalls.report(effects, served: served, to: logger)
+        environment.metrics.stalls.report(effects, served: served, environment.apply, to: logger)
         for change in effects.nodeChanges { report(change) }
         for fault in effects.faults {
             // A replica that joins knows only the founders and its leader at first, and asks another source.

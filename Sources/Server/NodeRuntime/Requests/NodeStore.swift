@@ -115,8 +115,8 @@ package final class NodeStore: Store {
         case .reaching(let revision):
             node.reads.read(
                 keyspace, reaching: revision, run: keyValueTimer.timing(read: run, context))
-        case .probe(let linearizable):
-            node.reads.read(keyspace, linearizable: linearizable, isProbe: true, run: run)
+        case .probe(linearizable: true): node.probes.read(keyspace, run: run)
+        case .probe: node.reads.read(keyspace, linearizable: false, isProbe: true, run: run)
         case .feed: node.reads.readForFeed(of: keyspace, run: run)
         }
     }

@@ -76,7 +76,10 @@ final class SicknessMonitor: NodeComponent {
         while await Ticker.sleep(about: .milliseconds(500)) {
             let sample = meter.sample()
             log.observe(sample.inFlight)
-            for index in lanes.indices { apply[index].observe(lanes[index].activity.current) }
+            for (index, lane) in lanes.enumerated() {
+                apply[index].observe(lane.processor.isBusy ? nil : lane.activity.current)
+                lane.processor.sample()
+            }
             findings.withLock { $0.isHung = log.isHung || apply.contains(where: \.isHung) }
             compareDisks(sample)
             enforce()
