@@ -6,7 +6,7 @@ import StoreAPI
 import Synchronization
 
 /// The ticket of a request that access control has admitted.
-package final class Admission: RPCCallObserver, RevertAuthority {
+package final class Admission: RPCCallObserver, RevertAuthority, NamedCaller {
     /// What an open stream depends on.
     struct Stream {
         /// Ends the stream.
@@ -61,6 +61,8 @@ package final class Admission: RPCCallObserver, RevertAuthority {
     }
 
     var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }
+
+    package var callerName: String? { principal?.name }
 
     package var mayMarkRevert: Bool { principal?.privileges.duties.contains(.recover) ?? true }
 

@@ -10,7 +10,9 @@ final class Mailboxes: Sendable {
     let apply: ApplyLanes
     let fetch = Mailbox<FetchWork>(capacity: NodeLimits.internalMailbox, sharedByTakers: true)
     let reads: WorkerPool<ReadWork>
-    let scans: WorkerPool<ReadWork>
+    /// While the scan threads are busy, a read gets a limited second attempt here before it queues for them.
+    let trials: FairPool
+    let scans: FairPool
     let feeds: WorkerPool<ReadWork>
     let prefetches: WorkerPool<PrefetchWork>
     let leases = Mailbox<LeaseEvent>(capacity: NodeLimits.leaseQuestions)
@@ -24,7 +26,8 @@ final class Mailboxes: Sendable {
         apply = ApplyLanes((0..<sizes.apply).map { _ in ApplyLane() })
         reads = WorkerPool(
             "read", capacity: NodeLimits.readMailbox, threads: sizes.read, running: sizes.running)
-        scans = WorkerPool("scan", capacity: NodeLimits.waitingScans, threads: sizes.scan)
+        trials = FairPool("trial", capacity: NodeLimits.waitingScans, threads: sizes.scan)
+        scans = FairPool("scan", capacity: NodeLimits.waitingScans, threads: sizes.scan)
         feeds = WorkerPool("feed", capacity: NodeLimits.waitingFeeds, threads: sizes.scan)
         prefetches = WorkerPool(
             "prefetch", capacity: NodeLimits.waitingPrefetches, threads: sizes.prefetch,

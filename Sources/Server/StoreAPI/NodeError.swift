@@ -5,7 +5,7 @@ import RecordModel
 package enum NodeError: Error, Hashable, Sendable {
     /// Certainly not done: no leader was known until the deadline. Try again, or another node.
     case noLeader
-    /// Certainly not done: a queue is full (`NodeLimits`). Try again later.
+    /// Certainly not done: a queue of this node is full (`NodeLimits`), or the request waited in it until its deadline. Try again later.
     case overloaded
     /// Certainly not done, and never will be: larger than a log entry may be.
     case tooLarge(bytes: Int, limit: Int)

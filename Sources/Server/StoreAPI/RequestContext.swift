@@ -55,6 +55,15 @@ package struct RequestContext: Sendable {
     package var readLoop: (any EventLoop)? {
         isBrief && moment == nil && keyspace != .system ? origin.loop : nil
     }
+    /// Requests with the same name share their time on the scan threads. It is the authenticated name, or else the host.
+    package var sharingName: String {
+        if let name = origin.actor ?? (origin.ticket as? any NamedCaller)?.callerName {
+            return "user " + name
+        }
+        let address: String = caller.address ?? ""
+        return String(address[..<(address.lastIndex(of: ":") ?? address.endIndex)])
+    }
+    package var earlierWork: Int { origin.earlierWork }
     /// A gRPC call, which includes the JSON gateway's. False for FHIR, probes and background work.
     package var isRPC: Bool { type(of: origin) != HTTPRequestOrigin.self }
 
@@ -70,6 +79,11 @@ package struct RequestContext: Sendable {
 /// A request's ticket, which knows the caller's roles.
 package protocol RevertAuthority: AnyObject {
     var mayMarkRevert: Bool { get }
+}
+
+/// A request's ticket, which knows the caller's authenticated name.
+package protocol NamedCaller: AnyObject {
+    var callerName: String? { get }
 }
 
 /// The client that made a request.
@@ -136,6 +150,10 @@ package protocol RequestOrigin: AnyObject, Sendable {
     var isRevert: Bool { get }
     /// The event loop of the request's connection, for brief reads.
     var loop: (any EventLoop)? { get }
+    /// The authenticated name, if the request has no ticket with it.
+    var actor: String? { get }
+    /// About the microseconds that the request's earlier reads have taken.
+    var earlierWork: Int { get }
 }
 
 extension RequestOrigin {
@@ -143,6 +161,8 @@ extension RequestOrigin {
     package var shard: UInt32? { nil }
     package var isRevert: Bool { false }
     package var loop: (any EventLoop)? { nil }
+    package var actor: String? { nil }
+    package var earlierWork: Int { 0 }
 }
 
 /// The origin of an HTTP request. HTTP has no deadline.
@@ -152,13 +172,17 @@ package final class HTTPRequestOrigin: RequestOrigin {
     package let trace: RequestTrace?
     package let loop: (any EventLoop)?
     package let isRemote: Bool
+    package let actor: String?
+    package let earlierWork: Int
     private let peer: SocketAddress?
     private let cancelled = Atomic(false)
 
     package init(
         peer: SocketAddress?, requestID: String?, ticket: (any AnyObject & Sendable)? = nil,
-        trace: RequestTrace? = nil, loop: (any EventLoop)? = nil, isRemote: Bool = false
+        trace: RequestTrace? = nil, loop: (any EventLoop)? = nil, isRemote: Bool = false,
+        actor: String? = nil, earlierWork: Int = 0
     ) {
+        (self.actor, self.earlierWork) = (actor, earlierWork)
         self.isRemote = isRemote
         self.loop = loop
         self.trace = trace

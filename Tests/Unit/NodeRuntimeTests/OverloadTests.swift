@@ -141,7 +141,7 @@ import WireProtocol
             }
             for queue in [
                 "proposals", "proposal_bytes", "reads", "raft", "log", "apply", "apply_entries",
-                "read_batches", "scans", "feeds", "fetch", "leases", "snapshots_out",
+                "read_batches", "trials", "scans", "feeds", "fetch", "leases", "snapshots_out",
                 "snapshots_in", "digests", "removal", "peer_bytes", "watch", "watch_reads",
                 "watch_event_bytes", "answer_bytes", "answer_bytes_all",
             ] {

@@ -48,6 +48,46 @@ import WireProtocol
         }
     }
 
+    /// It is too long for a read thread, and all scan threads are held.
+    @Test func aReadOfMediumLengthPassesTheLongOnes() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let node = try #require(cluster.running["n1"]?.node)
+            let hold = Hold()
+            defer { hold.letGo() }
+            for _ in 0..<64 {
+                let waiter = ReadWaiter(deadline: .max, asked: 0) { _ in hold.keep() }
+                let work = ReadWork(group: KeyspaceID.default.group, waiters: [waiter])
+                let isTaken = node.context.mailboxes.scans.post(work)
+                #expect(isTaken)
+            }
+            let attempts = Mutex(0)
+            let origin = HTTPRequestOrigin(peer: nil, requestID: nil)
+            let result = await NodeStore(node).scan(.default, for: origin) { reader -> Int in
+                let attempt: Int = attempts.withLock {
+                    $0 += 1
+                    return $0
+                }
+                return attempt == 1 ? Self.endlessScan(reader) : attempt
+            }
+            #expect(result == .success(2))
+            #expect(hold.isOn, "it has waited for the long reads")
+        }
+    }
+
+    @Test func aReadThatExpiresInALocalQueueFailsAsOverload() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let node = try #require(cluster.running["n1"]?.node)
+            let result: Result<Void, NodeError> = await withCheckedContinuation { continuation in
+                let waiter = ReadWaiter(deadline: 0, asked: enduringNanoseconds()) {
+                    continuation.resume(returning: $0.map { _ in })
+                }
+                let work = ReadWork(group: KeyspaceID.default.group, waiters: [waiter])
+                if !node.context.mailboxes.scans.post(work) { waiter.run(.failure(.stopping)) }
+            }
+            #expect(throws: NodeError.overloaded) { try result.get() }
+        }
+    }
+
     private static let endlessScan: @Sendable (RecordReader) -> Int = { reader in
         while reader.isAwaited?() == true { usleep(1_000) }
         return 0

@@ -22,6 +22,8 @@ package enum NodeLimits {
     static let readMailbox = 65_536
     /// Nanoseconds after which a read moves to a scan thread, without its waits for the disk.
     static let scanNanoseconds: UInt64 = 50_000_000
+    /// The same while the scan threads are busy, as a fraction of that.
+    static let busyScanDivisor: UInt64 = 10
     /// Such reads that wait for a thread.
     static let waitingScans = 1_024
     /// Batches that wait for a prefetch thread. Apply makes the reads of further ones itself.

@@ -45,7 +45,8 @@ extension MetricsExporter {
             QueueLength(
                 "apply_entries", unapplied.reduce(0, max), of: Int(NodeLimits.applyBacklogEntries)),
             QueueLength("read_batches", mailboxes.reads),
-            QueueLength("scans", mailboxes.scans),
+            QueueLength("trials", mailboxes.trials.count, of: mailboxes.trials.capacity),
+            QueueLength("scans", mailboxes.scans.count, of: mailboxes.scans.capacity),
             QueueLength("feeds", mailboxes.feeds),
             QueueLength("fetch", mailboxes.fetch),
             QueueLength("leases", mailboxes.leases),

@@ -9,19 +9,23 @@ import Threading
 /// How long a read may stay on its read thread. Waits for the disk do not count while there are threads to spare:
 /// otherwise every search with fifty uncached matches would queue for the few scan threads.
 private final class ReadBudget: Sendable {
-    private let deadline: UInt64
+    private let start: UInt64 = monotonicNanoseconds()
+    private let nanoseconds: UInt64
     private let waitedBefore = DiskWaits.nanoseconds
     private let slowReads: Slots
+    private let scans: FairPool
     private let slot = Mutex<Slots.Slot?>(nil)
 
-    init(nanoseconds: UInt64, slowReads: Slots) {
-        deadline = monotonicNanoseconds() + nanoseconds
-        self.slowReads = slowReads
+    init(nanoseconds: UInt64, slowReads: Slots, scans: FairPool) {
+        (self.nanoseconds, self.slowReads, self.scans) = (nanoseconds, slowReads, scans)
     }
 
     /// On the thread that made it.
     var isLeft: Bool {
-        let now = monotonicNanoseconds()
+        let (now, brief) = (monotonicNanoseconds(), nanoseconds / NodeLimits.busyScanDivisor)
+        if now < start + brief { return true }
+        // More long reads are likely to be in the queue behind this one, and short ones behind those.
+        let deadline: UInt64 = start + (scans.isBusy ? brief : nanoseconds)
         if now < deadline { return true }
         guard now + waitedBefore < deadline + DiskWaits.nanoseconds else { return false }
         return slot.withLock { slot in
@@ -33,18 +37,35 @@ private final class ReadBudget: Sendable {
     func end() { slot.withLock { $0 = nil } }
 }
 
+/// A budget of processor time, so that a busy machine does not make a short read look long. A read that waits for the
+/// disk may take ten times as long.
+private struct Trial: Sendable {
+    let nanoseconds: UInt64
+    let start: UInt64 = monotonicNanoseconds()
+    let workedBefore: UInt64 = threadNanoseconds()
+
+    /// On the thread that made it.
+    var isLeft: Bool {
+        let elapsed: UInt64 = monotonicNanoseconds() - start
+        return elapsed < nanoseconds
+            || elapsed < 10 * nanoseconds && threadNanoseconds() - workedBefore < nanoseconds
+    }
+}
+
 /// Reads that may go through a whole keyspace, whatever they answer with. Reading threads are everybody's,
 /// so they give such a read a moment. What takes longer begins anew on threads where only its like waits for it, and
-/// ends when its client has gone.
+/// ends when its client has gone. While those threads are busy, it first gets a trial, so that a read of medium length
+/// does not wait for long ones.
 extension ReadCoordinator {
     /// On a reading thread, or on an event loop with a brief reader.
     ///
     /// - Parameters:
+    ///   - request: decides its place in the queues; nil for this node's own reads.
     ///   - isWanted: whether its client is still there. Asked from any thread.
     ///   - completion: called once, from any thread.
     func scan<Value: Sendable>(
         _ found: Result<RecordReader, NodeError>, of keyspace: KeyspaceID,
-        isWanted: @escaping @Sendable () -> Bool,
+        for request: RequestContext? = nil, isWanted: @escaping @Sendable () -> Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
@@ -53,21 +74,47 @@ extension ReadCoordinator {
                 return completion(result)
             }
             return moveToPool(reader) {
-                self.scan($0, of: keyspace, isWanted: isWanted, body, completion: completion)
+                self.scan(
+                    $0, of: keyspace, for: request, isWanted: isWanted, body, completion: completion
+                )
             }
         }
         let budget = ReadBudget(
-            nanoseconds: context.configuration.scanNanoseconds, slowReads: slowReads)
+            nanoseconds: context.configuration.scanNanoseconds, slowReads: slowReads,
+            scans: mailboxes.scans)
         let first = attempt(found, while: { budget.isLeft && isWanted() }, body)
         budget.end()
         if let first { return completion(first) }
+        queue(
+            isTrial: mailboxes.scans.isBusy, of: keyspace, for: request, isWanted: isWanted, body,
+            completion: completion)
+    }
+
+    private func queue<Value: Sendable>(
+        isTrial: Bool, of keyspace: KeyspaceID, for request: RequestContext?,
+        isWanted: @escaping @Sendable () -> Bool,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
+        completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
+    ) {
         guard isWanted() else { return completion(.failure(.readTimedOut)) }
         // What is applied here by now holds all that the read had to see.
         let waiter = ReadWaiter(deadline: context.requestDeadline, asked: enduringNanoseconds()) {
-            completion(self.attempt($0, while: isWanted, body) ?? .failure(.readTimedOut))
+            [self] found in
+            guard isTrial else {
+                return completion(attempt(found, while: isWanted, body) ?? .failure(.readTimedOut))
+            }
+            let trial = Trial(nanoseconds: 2 * context.configuration.scanNanoseconds)
+            if let result = attempt(found, while: { trial.isLeft && isWanted() }, body) {
+                return completion(result)
+            }
+            queue(
+                isTrial: false, of: keyspace, for: request, isWanted: isWanted, body,
+                completion: completion)
         }
-        let work = ReadWork(group: keyspace.group, waiters: [waiter])
-        if !mailboxes.scans.post(work) { waiter.run(.failure(.overloaded)) }
+        let isPosted: Bool = (isTrial ? mailboxes.trials : mailboxes.scans).post(
+            ReadWork(group: keyspace.group, waiters: [waiter]), of: request?.sharingName ?? "",
+            used: UInt64(clamping: request?.earlierWork ?? 0) * 1_000, deadline: waiter.deadline)
+        if !isPosted { completion(.failure(.overloaded)) }
     }
 
     /// - Returns: nil if the read needs a read thread.

@@ -24,7 +24,11 @@ final class ReadCoordinator: NodeComponent {
     }
 
     func start(in threads: ThreadGroup) {
-        for pool in [mailboxes.reads, mailboxes.scans, mailboxes.feeds] {
+        for pool in [mailboxes.trials, mailboxes.scans] {
+            pool.start(in: threads) { [stores, stateGuard] in $0.serve(0, from: stores, stateGuard)
+            }
+        }
+        for pool in [mailboxes.reads, mailboxes.feeds] {
             pool.start(in: threads) { [stores, stateGuard] in $0.serve($1, from: stores, stateGuard)
             }
         }
@@ -32,7 +36,8 @@ final class ReadCoordinator: NodeComponent {
 
     func close() {
         context.loopReads.close()
-        for mailbox in [mailboxes.reads, mailboxes.scans, mailboxes.feeds] { mailbox.close() }
+        for pool in [mailboxes.reads, mailboxes.feeds] { pool.close() }
+        for pool in [mailboxes.trials, mailboxes.scans] { pool.close() }
     }
 
     /// False while clients' reads of records are refused as overload (docs/operations/overload.md).

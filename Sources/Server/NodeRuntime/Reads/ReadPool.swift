@@ -46,8 +46,8 @@ final class ReadWork: JobBatch {
 extension ReadWaiter {
     func serve(with reader: RecordReader, of group: GroupID, in stores: KeyspaceRegistry) {
         if stores.isReplaced(group, since: asked) { return run(.failure(.untrusted)) }
-        // Nobody waits for it any more; a scan would only hold up the others.
-        if deadline <= enduringNanoseconds() { return run(.failure(.readTimedOut)) }
+        // It has its read index, so it has spent its time in a queue of this node.
+        if deadline <= enduringNanoseconds() { return run(.failure(.overloaded)) }
         run(.success(reader))
     }
 }

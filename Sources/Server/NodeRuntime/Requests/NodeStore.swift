@@ -159,7 +159,7 @@ package final class NodeStore: Store {
             return scanWhileLocked(reader, of: keyspace, context, body, completion: completion)
         }
         node.reads.scan(
-            found, of: keyspace, isWanted: { !context.isCancelled }, body,
+            found, of: keyspace, for: context, isWanted: { !context.isCancelled }, body,
             completion: completion)
     }
 

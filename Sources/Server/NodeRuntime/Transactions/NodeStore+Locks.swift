@@ -112,7 +112,8 @@ extension NodeStore {
                 }
                 return try body(view)
             }
-            node.reads.scan(found, of: shard, isWanted: { !context.isCancelled }, run) {
+            node.reads.scan(found, of: shard, for: context, isWanted: { !context.isCancelled }, run)
+            {
                 [self] result in
                 guard case .failure(.refused(.locked(let holder))) = result else {
                     return completion(result)
