@@ -235,9 +235,9 @@ package final class FHIRBases: FHIRBaseDirectory {
         case .elsewhere, .unknown, .unavailable: break
         }
         // This member may not have applied the keyspace's creation, or the last move, yet.
-        var confirmed = FHIRBaseLocation.unavailable(reason: "too many requests are waiting")
+        var confirmed = FHIRBaseLocation.unavailable(reason: RecordServiceError.overloadReason)
         guard store.takesReads else { return confirmed }
-        _ = await confirmations.withAdmission(weight: 1) { confirmed = await confirm(keyspace) }
+        _ = await confirmations.withAdmission { confirmed = await confirm(keyspace) }
         return confirmed
     }
 

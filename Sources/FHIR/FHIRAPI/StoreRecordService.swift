@@ -37,9 +37,11 @@ package struct StoreRecordService: RecordService {
     private func origin(of caller: FHIRCaller?, on loop: (any EventLoop)? = nil)
         -> HTTPRequestOrigin
     {
-        HTTPRequestOrigin(
+        let context: FHIRContext? = FHIRContext.current
+        return HTTPRequestOrigin(
             peer: caller?.peer, requestID: caller?.requestID, ticket: caller?.ticket,
-            trace: RequestTrace.current, loop: loop)
+            trace: context?.values.trace, loop: loop, actor: caller?.admission?.actor,
+            earlierWork: context?.values.account?.work ?? 0)
     }
 
     package var status: RecordServiceStatus {
@@ -202,6 +204,9 @@ package struct StoreRecordService: RecordService {
         switch result {
         case .success(.some(let value)): return value
         case .success(.none): throw .unavailable(reason: reservation.budget.exhaustedMessage)
+        case .failure(.readTimedOut)
+        where store.status(of: keyspace).map({ $0.appliedIndex < $0.commitIndex }) == true:
+            throw .unavailable(reason: "this member is behind in applying writes")
         case .failure(let error): throw RecordServiceError(error)
         }
     }
@@ -211,7 +216,7 @@ extension RecordServiceError {
     fileprivate init(_ error: NodeError) {
         switch error {
         case .noLeader: self = .unavailable(reason: "no leader is known")
-        case .overloaded: self = .unavailable(reason: "too many requests are waiting")
+        case .overloaded: self = .unavailable(reason: Self.overloadReason)
         case .stopping: self = .unavailable(reason: "this node is stopping")
         case .readTimedOut: self = .unavailable(reason: "the read timed out waiting for a quorum")
         case .storage: self = .unavailable(reason: "this node's storage failed")

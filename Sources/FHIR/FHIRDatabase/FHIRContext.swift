@@ -18,6 +18,8 @@ package final class FHIRContext: Sendable {
         package var parsed: ParsedResources?
         /// The views only feed a write, whose commit checks what they have read.
         var isRechecking: Bool = false
+        /// False for streams, and for operations that must not stop between their writes.
+        package var hasWorkLimit: Bool = true
         var ticket: CriteriaQueue.Ticket?
         /// Keeps what the reads of this part of the request return.
         package var memory: MemoryCharge?

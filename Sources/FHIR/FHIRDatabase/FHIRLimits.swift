@@ -25,6 +25,8 @@ package struct FHIRLimits: Sendable {
     /// Seconds after which the page of a search ends early, with a link to the next. What looks for the match of a
     /// conditional interaction is refused then.
     package var searchSecondsMax = 10
+    /// The work of one request in all its entries, searches and partitions, in the units of `SearchLimits.workMax`.
+    package var requestWorkMax = 30_000_000
     /// Parameters of one search, unknown ones and those for the result included.
     package var queryItemsMax = 1_000
     package var search = SearchLimits()

@@ -46,6 +46,7 @@ package final class FHIRMetrics: Sendable {
     private let otherRequests = Requests()
     private let facadeRequests = Mutex<[String: Requests]>([:])
     let inFlight = Count()
+    let waiting = Count()
     private let database: DatabaseMetrics
     private let organisations: any OrganisationSource
     let notificationsDelivered = Count()
@@ -195,6 +196,10 @@ package final class FHIRMetrics: Sendable {
             .gauge(
                 "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
                 inFlight.value),
+            .gauge(
+                "spine_fhir_requests_waiting",
+                "FHIR requests that wait to start, because their callers have many in flight.",
+                waiting.value),
             MetricLine(
                 name: "spine_fhir_validation_failures_total",
                 help: "Resources in writes that failed validation.", type: "counter",

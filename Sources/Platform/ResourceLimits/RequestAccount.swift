@@ -14,16 +14,18 @@ package final class RequestAccount: Sendable {
     private static let unitBytes: Int = 64 << 10
 
     package let budget: MemoryBudget
-    /// Nanoseconds for which the request has run on read threads, here and in other members.
-    package let workNanoseconds = Atomic<Int>(0)
-    /// Who shares the threads fairly with others: a hash of the authenticated identity, or else of the address.
-    package let caller = Atomic<Int>(0)
+    private let worked = Atomic<Int>(0)
     private let used = Atomic<Int>(0)
     private let state = Mutex<(reservation: MemoryReservation?, refusal: Refusal?)>((nil, nil))
 
     package init(in budget: MemoryBudget) { self.budget = budget }
 
     package var bytes: Int { used.load(ordering: .relaxed) }
+
+    /// In all partitions and on all members. A unit takes about a microsecond.
+    package var work: Int { worked.load(ordering: .relaxed) }
+
+    package func add(work: Int) { worked.wrappingAdd(work, ordering: .relaxed) }
 
     /// The last refusal, which it forgets.
     package func takeRefusal() -> Refusal? { state.withLock { $0.refusal.take() } }

@@ -7,20 +7,20 @@ import Testing
 @testable import FHIRServer
 
 @Suite struct AdmissionGateTests {
-    /// A gate for 10 that one request of 10 holds until told to leave.
+    /// A gate that one request holds until told to leave.
     private struct Held: Sendable {
         let gate: AdmissionGate
         let release: AsyncStream<Void>.Continuation
         let holder: Task<Bool, Never>
 
         init(waitersMax: Int) async {
-            let gate = AdmissionGate(capacity: 10, waitersMax: waitersMax)
+            let gate = AdmissionGate(capacity: 1, waitersMax: waitersMax)
             let (held, entered) = AsyncStream<Void>.makeStream()
             let (released, release) = AsyncStream<Void>.makeStream()
             self.gate = gate
             self.release = release
             holder = Task {
-                await gate.withAdmission(weight: 10) {
+                await gate.withAdmission {
                     entered.finish()
                     for await _ in released {}
                 }
@@ -35,13 +35,13 @@ import Testing
 
     @Test func requestBeyondTheQueueIsRefusedWithoutRunning() async {
         let held = await Held(waitersMax: 0)
-        let isAdmitted = await held.gate.withAdmission(weight: 1) {
+        let isAdmitted = await held.gate.withAdmission {
             Issue.record("ran without room")
         }
         #expect(!isAdmitted)
         held.release.finish()
         #expect(await held.holder.value)
-        #expect(await held.gate.withAdmission(weight: 1) {})
+        #expect(await held.gate.withAdmission {})
     }
 
     @Test func waitersRunInTheirOrderOnceThereIsRoom() async {
@@ -50,14 +50,14 @@ import Testing
         await withTaskGroup(of: Bool.self) { group in
             for number in 0..<3 {
                 group.addTask {
-                    await held.gate.withAdmission(weight: 10) {
+                    await held.gate.withAdmission {
                         order.numbers.withLock { $0.append(number) }
                     }
                 }
                 // The next joins once this one stands in the queue.
                 while held.gate.waiting <= number { await Task.yield() }
             }
-            let isAdmitted = await held.gate.withAdmission(weight: 1) {}
+            let isAdmitted = await held.gate.withAdmission {}
             #expect(!isAdmitted)
             #expect(order.numbers.withLock { $0 }.isEmpty)
             held.release.finish()
@@ -65,15 +65,6 @@ import Testing
         }
         #expect(order.numbers.withLock { $0 } == [0, 1, 2])
         #expect(held.gate.waiting == 0)
-    }
-
-    @Test func weightAboveTheCapacityTakesAllOfIt() async {
-        let gate = AdmissionGate(capacity: 10, waitersMax: 0)
-        let isAdmitted = await gate.withAdmission(weight: 1_000) {
-            #expect(await !gate.withAdmission(weight: 1) {})
-        }
-        #expect(isAdmitted)
-        #expect(await gate.withAdmission(weight: 10) {})
     }
 
     /// Only the time can end this: the body never does.

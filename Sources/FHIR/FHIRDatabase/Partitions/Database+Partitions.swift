@@ -36,7 +36,7 @@ extension Database {
             case .elsewhere(let members):
                 let remote = RemotePartition(
                     base: settings.mount, incarnation: base.incarnation, number: partition,
-                    members: members)
+                    members: members, isMetered: clusterLevel >= .six)
                 if let reply = try await remote.send(call, for: access, at: snapshot) {
                     return reply
                 }

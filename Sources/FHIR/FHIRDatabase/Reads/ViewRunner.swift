@@ -224,10 +224,13 @@ struct ViewRunner: Sendable {
                 rounds.options.revision = rounds.revision
                 rounds.snapshot.add(rounds.revision, rounds.reading, of: own.number)
             }
+            // Each lookup costs about as much as a resource, whatever it finds.
+            let used: Int = rounds.work + rounds.missing.count * SearchLimits.resourceWork
+            work += used
+            try db.charge(work: used, ofViewWith: work, to: context?.values.account)
             guard
                 rounds.lacksDefinitions || !rounds.missing.isEmpty || !rounds.missingNumbers.isEmpty
             else { return }
-            work += rounds.work
             guard work <= 4 * db.limits.search.workMax, bytes <= db.limits.lookupBytesMax,
                 !Task.isCancelled
             else { break }

@@ -163,4 +163,8 @@ package enum RecordServiceError: Error, Hashable, Sendable {
     case refused(CommandRefusal)
     /// The transaction is larger than one log entry may be. Certainly not done.
     case tooLarge(bytes: Int, limit: Int)
+
+    /// Of `unavailable`, for every queue that is full or too slow.
+    package static let overloadReason: String =
+        "the member is overloaded, and too many requests are waiting"
 }

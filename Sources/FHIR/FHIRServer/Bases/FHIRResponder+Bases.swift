@@ -12,23 +12,21 @@ extension FHIRResponder {
     }
 
     /// Serves the request from this member's replica of its base, or forwards it.
-    func route(_ head: RequestHead, from client: any FHIRConnection, hasSettings: Bool) async
+    ///
+    /// - Parameter refusal: why the member is unavailable.
+    func route(_ head: RequestHead, from client: any FHIRConnection, refusal: String?) async
         -> ServerResponse
     {
         if let rejection = rejectionByOrigin(of: head, from: client) { return rejection }
         if let description = openAPIResponse(to: head, from: client) { return description }
         let facade: MountedFacade? = service.facade(of: head)
-        guard let bases = service.db.bases else {
-            return await serve(head, facade, from: client)
-        }
         let (name, start) = (facade?.base ?? head.baseName, NIODeadline.now())
         var upload = Upload(head, from: client)
         let failure: FHIRFailure
         do throws(FHIRFailure) {
-            guard hasSettings else {
-                throw FHIRFailure(
-                    .unavailable(
-                        reason: "no quorum has confirmed this member's settings since its start"))
+            if let refusal { throw FHIRFailure(.unavailable(reason: refusal)) }
+            guard let bases = service.db.bases else {
+                return await serve(head, facade, from: client)
             }
             // If no member takes the request, the replicas may have moved, or the keyspace may be gone.
             for confirming in [false, true] {
@@ -70,7 +68,9 @@ extension FHIRResponder {
         }
         var encoder = ResponseEncoder(head)
         if let target = try? head.target() { encoder.apply(target.query) }
-        let bound: MountedFacade? = name == FHIRBase.builtInName ? nil : facade
+        let bound: MountedFacade? =
+            name == FHIRBase.builtInName && refusal != RecordServiceError.overloadReason
+            ? nil : facade
         var response =
             bound.map {
                 encode(Self.response(of: $0.facade, for: failure), $0, head, client: client)

@@ -45,13 +45,20 @@ struct FHIRResponder: Sendable {
 
     /// Serves a request that has reached this member from its client.
     ///
-    /// - Parameter loop: of the connection.
+    /// - Parameters:
+    ///   - loop: of the connection.
+    ///   - isOverloaded: refuse it.
     func respond(
-        to request: ServerRequest, from client: any FHIRConnection, on loop: (any EventLoop)?
+        to request: ServerRequest, from client: any FHIRConnection, on loop: (any EventLoop)?,
+        isOverloaded: Bool = false
     ) async -> ServerResponse {
         let (head, updates) = (RequestHead(request), service.settings.updates)
-        var hasSettings: Bool = updates.areConfirmed || head.describesServer
-        if !hasSettings { hasSettings = await updates.awaitConfirmation() }
+        var refusal: String? = isOverloaded ? RecordServiceError.overloadReason : nil
+        if !isOverloaded, !updates.areConfirmed, !head.describesServer,
+            await !updates.awaitConfirmation()
+        {
+            refusal = "no quorum has confirmed this member's settings since its start"
+        }
         let responder: FHIRResponder = current
         let trace: RequestTrace? = responder.beginTrace(of: head)
         let charge = MemoryCharge(to: RequestAccount(in: memory))
@@ -62,10 +69,10 @@ struct FHIRResponder: Sendable {
         }
         var response: ServerResponse = await FHIRContext.$current.withValue(context) {
             if head.isSmall {
-                return await responder.route(head, from: client, hasSettings: hasSettings)
+                return await responder.route(head, from: client, refusal: refusal)
             }
-            return await EventLoopExecutor.leave { [hasSettings] in
-                await responder.route(head, from: client, hasSettings: hasSettings)
+            return await EventLoopExecutor.leave { [refusal] in
+                await responder.route(head, from: client, refusal: refusal)
             }
         }
         trace?.end(with: response, to: head, from: client)

@@ -15,7 +15,7 @@ struct FHIRStream: Sendable {
     /// the connection is closed.
     func body(isGzip: Bool, memory: MemoryBudget, client: any FHIRConnection) -> ResponseBody {
         // The body is written after the responder has returned, outside its context.
-        let context = FHIRContext { ($0.trace, $0.arrival) = (nil, nil) }
+        let context = FHIRContext { ($0.trace, $0.arrival, $0.hasWorkLimit) = (nil, nil, false) }
         return .written(length: nil) { writer in
             let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
             defer { reservation.forceResize(to: 0) }

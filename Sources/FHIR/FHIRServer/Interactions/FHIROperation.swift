@@ -248,7 +248,10 @@ extension FHIRService {
         else {
             throw request.route.methodFailure(request.method.rawValue)
         }
-        do { return try await operation.run(self, OperationCall(request)) } catch {
+        do {
+            return try await FHIRContext { if operation.changesState { $0.hasWorkLimit = false } }
+                .run { try await operation.run(self, OperationCall(request)) }
+        } catch {
             throw FHIRFailure(wrapping: error)
         }
     }

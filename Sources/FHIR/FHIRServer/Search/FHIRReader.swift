@@ -112,7 +112,7 @@ package struct FHIRReader: Sendable {
             FHIRFailure(
                 503, .throttled, "Not done: more than \(Self.waitersMax) requests are waiting",
                 retryAfterSeconds: 1))
-        _ = await gate.withAdmission(weight: 1) {
+        _ = await gate.withAdmission {
             // The HTTP server reserves the response once it has it.
             let page = MemoryReservation(.processing, in: settings.memory)
             defer { page.forceResize(to: 0) }

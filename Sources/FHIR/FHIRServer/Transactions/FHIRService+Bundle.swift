@@ -109,6 +109,7 @@ extension FHIRService {
         _ entry: BundleEntry
     ) async -> (index: Int, answer: JSONValue, bytesRead: Int) {
         do throws(FHIRFailure) {
+            try db.checkWork()
             let answer = try await perform(entry.request)
             if answer.stream != nil {
                 throw FHIRFailure(

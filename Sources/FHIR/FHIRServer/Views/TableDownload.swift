@@ -142,8 +142,8 @@ actor TableDownload {
     private static func evaluate(_ table: Table) async throws -> (
         table: Table, text: Bytes, rest: UInt64
     ) {
-        _ = await threads.enter(1)
-        defer { threads.leave(1) }
+        _ = await threads.enter()
+        defer { threads.leave() }
         return try await offload(isBackground: true) {
             let step = PatientStep()
             var table = table

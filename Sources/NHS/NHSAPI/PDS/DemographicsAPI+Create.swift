@@ -19,7 +19,7 @@ extension DemographicsAPI {
             var result: Result<FacadeResponse, any Error> = .failure(
                 ServiceError(
                     .serviceUnavailable, "Not done: too many creates are waiting. Try again"))
-            _ = await allocations.withAdmission(weight: 1) {
+            _ = await allocations.withAdmission {
                 do { result = .success(try await Self.register(patient, receipt, store)) } catch {
                     result = .failure(error)
                 }

@@ -19,6 +19,8 @@ package final class ServerExchange: @unchecked Sendable {
     package var peer: SocketAddress? { connection.peer }
     /// The common name of the client's verified certificate; nil without one, or without a CA file.
     package var certificateName: String? { connection.certificateName }
+    /// The client has gone. Read it on the event loop only.
+    package var isAbandoned: Bool { hasDisconnected }
 
     let version: HTTPVersion
     private let connection: HTTPConnection

@@ -3,6 +3,7 @@ import FHIRSearch
 import Primitives
 import RecordModel
 import RecordStore
+import ResourceLimits
 
 struct LookupCall: PartitionCall {
     struct Reply: WireValue {
@@ -31,7 +32,7 @@ struct LookupCall: PartitionCall {
 
     func run(on partition: Partition) async throws -> Reply {
         let layout = try partition.db.partitioned.layout
-        let parsed = FHIRContext.current?.values.parsed
+        let (parsed, account) = (FHIRContext.current?.values.parsed, RequestAccount.current)
         var result: Reply = try await partition.withReader(whileClosed: loadsDefinitions) {
             reader in
             let state = try partition.snapshot.state(
@@ -59,6 +60,7 @@ struct LookupCall: PartitionCall {
                 result.replies.append(reply)
                 bytes += reply.bytes
             }
+            account?.add(work: (view?.work ?? 0) + bytes / 256)
             result.reading = state.reading
             return (result, bytes)
         }

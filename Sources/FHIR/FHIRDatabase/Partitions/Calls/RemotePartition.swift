@@ -3,6 +3,7 @@ import Foundation
 import NIOCore
 import Primitives
 import RPC
+import ResourceLimits
 import SwiftProtobuf
 import Telemetry
 import WireProtocol
@@ -14,15 +15,25 @@ package struct RemotePartition {
     package let incarnation: UInt64
     package let number: Int
     package let members: [PartitionedBase.Connection]
+    /// The call carries the request's work and address, and the reply its own work. That needs cluster level 6.
+    var isMetered: Bool = false
+
+    /// In place of a call's number: a metered call follows.
+    fileprivate static let meteredNumber: Int = 127
 
     /// - Returns: nil if no member has served the call, and it may be sent again.
     func send<Call: PartitionCall>(
         _ call: Call, for access: FHIRAccess, at snapshot: PartitionSnapshot
     ) async throws(FHIRFailure) -> Call.Reply? {
         var wire = ByteWriter()
-        wire.put(
-            base, Int(truncatingIfNeeded: incarnation), number, access,
-            snapshot, Call.number, call)
+        wire.put(base, Int(truncatingIfNeeded: incarnation), number, access, snapshot)
+        let values: FHIRContext.Values? = FHIRContext.current?.values
+        let account: RequestAccount? = isMetered ? values?.account : nil
+        if let values, let account {
+            let host: String = access.actor == nil ? values.caller?.peer?.ipAddress ?? "" : ""
+            wire.put(Self.meteredNumber, account.work, values.hasWorkLimit, host)
+        }
+        wire.put(Call.number, call)
         let request = wire.bytes
         let outcome = await Failover.run(over: members) { member throws(RPCClientError) in
             try await member(request)
@@ -31,13 +42,18 @@ package struct RemotePartition {
                 || [.notFound, .unimplemented].contains($0.status.code) ? .nextMember : .giveUp
         }
         switch outcome {
-        case .unserved: return nil
+        case .unserved(let failures):
+            guard failures.contains(where: { $0.status.code == .resourceExhausted }) else {
+                return nil
+            }
+            throw .unavailable(partition: number, of: base, RecordServiceError.overloadReason)
         case .failed(let error):
             throw FHIRFailure(
                 .outcomeUnknown(reason: "partition \(base).\(number): \(error)"))
         case .served(let bytes):
             var reply = ByteReader(bytes)
             do {
+                if let account { account.add(work: try Int(from: &reply)) }
                 guard try Bool(from: &reply) else { throw try FHIRFailure(from: &reply) }
                 return try Call.Reply(from: &reply)
             } catch {
@@ -70,7 +86,12 @@ package func servePartitionCall(
         for: try wire.take())
     guard db.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
     let snapshot: PartitionSnapshot = try wire.take()
-    let number: Int = try wire.take()
+    var number: Int = try wire.take()
+    var meter: (work: Int, hasLimit: Bool, host: String)?
+    if number == RemotePartition.meteredNumber {
+        meter = try (wire.take(), wire.take(), wire.take())
+        number = try wire.take()
+    }
     let kind = PartitionCallKind(rawValue: number)
     guard db.layout.all.contains(partition),
         var replica = await db.replica(of: partition, for: kind)
@@ -89,9 +110,19 @@ package func servePartitionCall(
         }
         return reply.bytes
     }
-    let caller = FHIRCaller(
-        admission: FHIRAdmission(actor: db.access.actor, grant: db.access.grant))
-    return await caller.run { await reply(to: call) }
+    let context = FHIRContext {
+        $0.caller = FHIRCaller(
+            peer: meter.flatMap { try? SocketAddress(ipAddress: $0.host, port: 0) },
+            admission: FHIRAdmission(actor: db.access.actor, grant: db.access.grant))
+        $0.hasWorkLimit = meter?.hasLimit ?? false
+    }
+    let account: RequestAccount? = context.values.account
+    account?.add(work: meter?.work ?? 0)
+    let bytes: Bytes = await context.run { await reply(to: call) }
+    guard let meter else { return bytes }
+    var used = ByteWriter()
+    used.put(account.map { $0.work - meter.work } ?? 0)
+    return used.bytes + bytes
 }
 
 extension RemotePartition {

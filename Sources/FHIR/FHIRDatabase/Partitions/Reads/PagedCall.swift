@@ -99,7 +99,8 @@ extension Database {
         repeat {
             try await ask(wanted)
             wanted = merged.advance()
-        } while !wanted.isEmpty && ContinuousClock.now < end
+            // The page ends while the request has work left for its includes.
+        } while !wanted.isEmpty && ContinuousClock.now < end && workLeft > limits.requestWorkMax / 2
 
         let asked: [Int] = firstReplies.keys.sorted()
         let replies: [Call.Reply] = asked.compactMap { firstReplies[$0] }
