@@ -11,7 +11,7 @@ import RecordModel
 /// 1. A stored marker has a document, and a document has a marker.
 /// 2. A document belongs to one resource. A version gets it from its own request, or from the version that it replaces.
 /// 3. A resource with its content in place fits into a request, so its export can be imported.
-/// 4. A marker or link gives a write only content of the same resource, and only content that the writer may read.
+/// 4. A marker or link gives a write only content that the writer may read.
 struct DocumentRule: Sendable {
     /// As the writer sees the base.
     private let db: Database
@@ -37,7 +37,7 @@ struct DocumentRule: Sendable {
                 large.append(number)
             }
             if resource.type == "Binary", resource.tree["data"] == nil, !survey.hasStandIn,
-                !resource.hasNewID, !resource.isEdit, db.documents != nil
+                !resource.hasNewID, !resource.isEdit, !KeptResource.isMigrated(resource.sentMeta)
             {
                 empty.append(number)
             }
@@ -64,15 +64,18 @@ struct DocumentRule: Sendable {
             } catch { throw resource.located(error) }
         }
         for number in mayBeTooLarge { try checkSize(of: writes.resources[number]) }
-        // A Binary's link is in `meta`, which many clients drop before an update.
+        // A Binary's link is in `meta`, which many clients drop before an update. The rule does not depend on where the
+        // content is, so that a client which passes its tests without a bucket also works with one.
         for binary in empty.map({ writes.resources[$0] }) {
-            let stored: Record? = try await replacedVersion(of: binary, isMerge: false)
-            guard StoredDocument.areNamed(in: stored?.terms ?? []) else { continue }
+            guard let stored = try await replacedVersion(of: binary, isMerge: false),
+                StoredDocument.areNamed(in: stored.terms)
+                    || (try? JSONParser.parse(stored.value))?["data"] != nil
+            else { continue }
             throw binary.located(
                 FHIRFailure(
                     .brokenRule, .businessRule,
-                    "The update would remove the content of Binary/\(binary.id), which a search or history leaves out. "
-                        + "Send 'data' or the Binary's 'meta', or remove 'data' with a patch"))
+                    "The update would remove the content of Binary/\(binary.id). Send 'data', or the 'meta' that a search "
+                        + "has given in its place, or remove 'data' with a patch"))
         }
     }
 
@@ -116,22 +119,30 @@ struct DocumentRule: Sendable {
                 || link.target.key == sent.key && available[link.digest] != nil
             return isOurs ? link.digest : nil
         }
-        // A concurrent update may have replaced the content since the writer's search. The write brings it back, as one with
-        // `data` would. It is copied, because the earlier version's objects may be collected at any time.
-        var earlier: [String: JSONValue] = [:]
+        // The writer may have taken the link from another resource, or a concurrent update may have replaced the content
+        // since its search. The write gets the content, as one with `data` would. It is copied, because the other version's
+        // objects may be collected at any time.
+        var copied: [String: JSONValue] = [:]
         for element in elements where element["data"] == nil {
-            guard let digest = wanted(by: element), available[digest] == nil, earlier[digest] == nil
+            guard let digest = wanted(by: element), available[digest] == nil, copied[digest] == nil
             else { continue }
             let link: ContentLink? = DocumentMarker.link(in: element)
-            if let link, link.digest == digest, link.target.key == sent.key,
-                let document = try await db.document(at: link),
-                fetchedBytes + document.bytes <= DocumentText.wholeBytesMax
+            // An editor has not chosen a link that is stored already, so its rights must not copy another resource's content.
+            let isStored: Bool =
+                DocumentMarker.digest(in: element) == nil && link.map(storedLinks.contains) == true
+            if let link, link.digest == digest, link.target.key == sent.key || !isStored,
+                let document = try await db.document(at: link)
             {
+                guard fetchedBytes + document.bytes <= DocumentText.wholeBytesMax else {
+                    if isStored { continue }
+                    throw FHIRFailure(
+                        .oversized, .tooLong,
+                        "The links to $content would copy more than \(DocumentText.wholeBytesMax) bytes. "
+                            + "Send fewer in one request, or upload the content as a Binary")
+                }
                 fetchedBytes += document.bytes
-                earlier[digest] = try await db.data(of: document)
-            } else if !isOutdated,
-                DocumentMarker.digest(in: element) != nil || link.map(storedLinks.contains) != true
-            {
+                copied[digest] = try await db.data(of: document)
+            } else if !isOutdated, !isStored {
                 throw Self.foreignMarker
             }
         }
@@ -139,7 +150,7 @@ struct DocumentRule: Sendable {
         let tree: JSONValue = DocumentMarker.rewriting(.object(sent.tree)) { element in
             guard let digest = wanted(by: element) else { return element }
             let marked: JSONObject = DocumentMarker.ensuring(digest, in: element)
-            if let data = element["data"] ?? earlier[digest] {
+            if let data = element["data"] ?? copied[digest] {
                 return DocumentMarker.filling(marked, with: data)
             }
             // An earlier release has stored this link without its content.
@@ -162,7 +173,7 @@ struct DocumentRule: Sendable {
 
     static let foreignMarker = FHIRFailure(
         .brokenRule, .businessRule,
-        "The extension \(DocumentMarker.url), or a link to $content, stands for content that this resource does not have, "
+        "The extension \(DocumentMarker.url), or a link to $content, stands for content that cannot be found here, "
             + "or that you may not read. Send the content in 'data': a read of the resource that has it returns it"
     )
 
@@ -195,7 +206,7 @@ struct DocumentRule: Sendable {
     func upload(_ resources: [KeptResource]) async throws(FHIRFailure) -> [Int: [StoredDocument?]] {
         guard let settings = db.documents else { return [:] }
         var uploads: [Int: [StoredDocument?]] = [:]
-        // A link to an earlier version has become `data`.
+        // A link to another version has become `data`.
         for number in Set(large + marked).sorted() where !isReadByService(resources[number]) {
             let resource: KeptResource = resources[number]
             for element in DocumentMarker.elements(in: .object(resource.tree)) {

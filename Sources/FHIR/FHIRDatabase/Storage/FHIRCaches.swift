@@ -22,6 +22,8 @@ package final class FHIRCaches: Sendable {
 
     private let unique = Mutex(UniqueParameters())
     let totals = CountedTotals()
+    /// For a plain base.
+    let links = LinkWatch()
     private let held = Atomic(false)
     private let settled = Atomic<Int64>(0)
 

@@ -113,7 +113,7 @@ package struct KeptResource: Sendable {
     private static let originURL: JSONValue = "urn:spine:migration"
 
     /// A migration copies each version exactly, also after a deletion, which If-Match cannot name. No read gives this `meta`.
-    private static func isMigrated(_ meta: JSONObject?) -> Bool {
+    static func isMigrated(_ meta: JSONObject?) -> Bool {
         meta?["versionId"] == "0"
             && meta?["extension"]?.array?.contains { $0["url"] == originURL } == true
     }
