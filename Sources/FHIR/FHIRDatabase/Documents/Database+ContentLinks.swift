@@ -2,6 +2,7 @@ import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
+import Primitives
 import RecordModel
 
 /// Follows links to `$content` with the rights of the caller.
@@ -26,6 +27,21 @@ extension Database {
         }
         if record == nil { record = try await shownVersion(type, id) }
         return try record.map(NamedDocument.shown)?[link.digest]
+    }
+
+    /// Whether no earlier version is from the same second, so that this one's date is a strong validator (RFC 9110 §8.8.2.2).
+    /// The caller has been allowed the version.
+    package func isFirstInItsSecond(_ version: Revision, of key: Bytes) async throws(FHIRFailure)
+        -> Bool
+    {
+        let db: Database = asServer(.policyFacts)
+        guard let own = try await db.lastVersion(of: key, before: version.next)?.content,
+            own.modRevision == version
+        else { return false }
+        guard let earlier = try await db.lastVersion(of: key, before: version) else {
+            return own.version == 1
+        }
+        return earlier.timestamp.microseconds / 1_000_000 < own.timestamp.microseconds / 1_000_000
     }
 
     private func shown(_ read: () async throws -> SealedRecord) async throws(FHIRFailure) -> Record?

@@ -28,16 +28,18 @@ enum ByteRange: Equatable {
 
     /// Applies the request's `Range` and `If-Range`, and sets the response's headers and status.
     ///
+    /// - Parameter hasStrongDate: the response's `Last-Modified` stands for only this version.
     /// - Returns: nil if it is unsatisfiable.
     static func select(
-        _ request: MessageHeaders, size: Int, status: inout Int, headers: inout MessageHeaders
+        _ request: MessageHeaders, size: Int, hasStrongDate: Bool, status: inout Int,
+        headers: inout MessageHeaders
     ) -> Range<Int>? {
         headers[.acceptRanges] = "bytes"
-        // A version never changes, so its weak ETag is exact. Clients may send only a strong one here, or a date
-        // that they know to stand for one version (RFC 9110 §13.1.5).
+        // A version never changes, so its weak ETag is exact. Clients may send only a strong one here (RFC 9110 §13.1.5).
         let isCurrent: Bool =
             request[.ifRange].map {
-                [$0, "W/\($0)"].contains(headers[.eTag]) || $0 == headers[.lastModified]
+                [$0, "W/\($0)"].contains(headers[.eTag])
+                    || hasStrongDate && $0 == headers[.lastModified]
             } ?? true
         switch ByteRange(isCurrent ? request[.range] : nil, size: size) {
         case .whole: return 0..<size

@@ -22,9 +22,17 @@ extension FHIRResponder {
             let document = answer.documents.first { Hex.encode($0.stored.digest) == digest }
             let inline: Bytes = document == nil ? try RawBinary.content(of: body) : []
             let size: Int = document?.bytes ?? inline.count
+            var hasStrongDate = false
+            if head.fields[.ifRange] == headers[.lastModified], let version = answer.version,
+                let id = request.route.id
+            {
+                hasStrongDate = try await service.db.isFirstInItsSecond(
+                    version, of: KeptResource.key(request.route.typeName, id))
+            }
             guard
                 let range = ByteRange.select(
-                    head.fields, size: size, status: &status, headers: &headers)
+                    head.fields, size: size, hasStrongDate: hasStrongDate, status: &status,
+                    headers: &headers)
             else {
                 var refusal: ServerResponse = encoder.response(
                     FHIRFailure(416, .value, "The Range starts beyond the content's \(size) bytes"))
