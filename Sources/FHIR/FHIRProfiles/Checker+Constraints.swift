@@ -11,11 +11,26 @@ extension Checker {
     func checkConstraints(_ node: FHIRNode, _ constraints: [ProfileElement.Constraint]) throws {
         for constraint in constraints {
             let rule = "The rule \(constraint.key)"
-            guard try holds(constraint.expression, on: node, rule: rule) == .no else { continue }
-            report(
-                .invariant, severity: constraint.json["severity"] == "warning" ? .warning : .error,
-                at: node, "\(rule) is not met: \(constraint.json["human"]?.string ?? "")")
+            let severity: ValidationIssue.Severity =
+                constraint.json["severity"] == "warning" ? .warning : .error
+            if case .success(let parsed) = constraint.expression, parsed.lacksContent(at: node) {
+                reportLackOfContent(for: rule, severity: severity, at: node)
+            } else if try holds(constraint.expression, on: node, rule: rule) == .no {
+                report(
+                    .invariant, severity: severity, at: node,
+                    "\(rule) is not met: \(constraint.json["human"]?.string ?? "")")
+            }
         }
+    }
+
+    /// Such a rule fails. Otherwise a Binary could evade it by its size.
+    func reportLackOfContent(
+        for rule: String, severity: ValidationIssue.Severity = .error, at node: FHIRNode
+    ) {
+        findings.isIncomplete = true
+        report(
+            .tooLong, severity: severity, at: node,
+            "\(rule) could not be checked: \(ValidationIssue.lackOfContent)")
     }
 
     /// Evaluates a condition, and warns if that is not possible.
@@ -24,8 +39,7 @@ extension Checker {
         variables: [String: FHIRPathCollection] = [:]
     ) throws -> Verdict {
         let result = try evaluate(at: node, rule: rule, variables: variables) {
-            try expression.get().checkContentIsPresent(at: node)
-            return try expression.get().evaluateBoolean(on: node, in: $0) == true
+            try expression.get().evaluateBoolean(on: node, in: $0) == true
         }
         return result.map { Verdict($0) } ?? .unknown
     }

@@ -6,10 +6,15 @@ import JSON
 /// Fixed values, patterns, lengths and ranges.
 extension Checker {
     func checkValue(_ node: FHIRNode, against element: ProfileElement) throws {
-        if let isNeeded = element.needsPrimitiveValue, isNeeded == (node.json == .null) {
+        if let isNeeded = element.needsPrimitiveValue,
+            isNeeded == (node.json == .null && !node.isContentMarker)
+        {
             report(
                 isNeeded ? .required : .structure, at: node,
                 isNeeded ? "The element must have a value." : "The element must not have a value.")
+        }
+        if element.maxLength != nil, node.isContentMarker {
+            reportLackOfContent(for: "The length", at: node)
         }
         if let limit = element.maxLength, case .string(let text) = node.json,
             text.unicodeScalars.count > limit

@@ -25,6 +25,11 @@ package struct ValidationIssue: Equatable, Sendable, CustomStringConvertible {
     /// The answers of a QuestionnaireResponse were not checked.
     package var leavesAnswersUnchecked: Bool = false
 
+    /// The cause, in the message about a rule that met a marker.
+    package static let lackOfContent: String =
+        "it needs Binary.data, which is fetched only up to 16 MiB."
+    package var isLackOfContent: Bool { code == .tooLong && message.contains(Self.lackOfContent) }
+
     /// As `$validate` reports it.
     package var enforced: ValidationIssue {
         isTolerated ? ValidationIssue(.error, code, at: location, message) : self

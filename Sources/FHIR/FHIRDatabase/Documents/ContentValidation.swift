@@ -74,6 +74,17 @@ extension Validation {
         return whole
     }
 
+    /// A Binary must be able to get a security label although its content cannot be checked again.
+    func excusingRelabelling(_ issues: Findings, of resource: KeptResource)
+        async throws(FHIRFailure) -> Findings
+    {
+        guard issues.contains(where: \.isLackOfContent),
+            let stored = try await storedTree(of: resource), resource.editsOnlyMeta(of: stored),
+            stored["meta"]?["profile"] == resource.tree["meta"]?["profile"]
+        else { return issues }
+        return issues.filter { !$0.isLackOfContent }
+    }
+
     private func storedTree(of resource: KeptResource) async throws(FHIRFailure) -> JSONObject? {
         guard !resource.hasNewID, let record = try await db.record(resource.key) else { return nil }
         return (try? JSONParser.parse(record.value))?.object

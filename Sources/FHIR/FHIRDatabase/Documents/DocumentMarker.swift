@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRPath
 import JSON
 import Primitives
 import RecordModel
@@ -11,7 +12,7 @@ import RecordModel
 /// A rendered marker has a link beside it, which survives a client that drops the extensions of primitives. The link is an
 /// Attachment's `url`. If that is taken it is an extension, which a Binary has in `meta`.
 package enum DocumentMarker {
-    package static let url = "urn:spine:content"
+    package static let url: String = FHIRNode.contentMarkerURL
     static let linkURL = "urn:spine:content-link"
     /// Signature and SampledData have `data` too, and required elements that are not among these.
     private static let attachmentElements: Set<Substring> = [

@@ -124,7 +124,8 @@ package struct Validation: Sendable {
                 try validator.validate(.object(resources[$0].tree), budget: budget).issues
             }
         }
-        for (number, issues) in zip(profiled, more) {
+        for (number, found) in zip(profiled, more) {
+            let issues: Findings = try await excusingRelabelling(found, of: resources[number])
             try reject(resources[number], issues, byProfile: true)
             // A mistyped profile would otherwise turn its checks off unnoticed.
             let isAlone = resources[number].entry == nil

@@ -59,12 +59,26 @@ extension FHIRPathExpression {
     /// Whether it uses the value of an element `data` that it names.
     package var namesContent: Bool { steps.readsContent(byName: true) }
 
-    /// Throws if the expression would take the marker of a Binary's content for the content.
-    package func checkContentIsPresent(at node: FHIRNode) throws(FHIRPathError) {
-        guard let binary = node.enclosingResource, binary.type.name == "Binary",
-            binary.json["data"] == nil, binary.json["_data"] != nil,
-            node.property?.element.name == "data" || steps.readsContent()
-        else { return }
-        throw .evaluation("it needs Binary.data, which is absent or too large to fetch")
+    /// Whether the expression would take the marker of a Binary's content for the content.
+    package func lacksContent(at node: FHIRNode) -> Bool {
+        node.isContentMarker
+            || node.enclosingResource?.hasContentMarker == true && steps.readsContent()
+    }
+}
+
+extension FHIRNode {
+    /// Of the extension that stands in `_data` for content in the document bucket.
+    package static let contentMarkerURL: String = "urn:spine:content"
+
+    /// Whether it is the `data` of a Binary whose content has not been fetched.
+    package var isContentMarker: Bool {
+        parent?.hasContentMarker == true && property?.element.name == "data"
+    }
+
+    fileprivate var hasContentMarker: Bool {
+        type.name == "Binary" && json["data"] == nil
+            && json["_data"]?["extension"]?.array?.contains {
+                $0["url"]?.string == Self.contentMarkerURL
+            } == true
     }
 }
