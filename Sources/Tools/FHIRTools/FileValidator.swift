@@ -1,28 +1,20 @@
 import TextFiles
-import Cryptography
 import FHIRProfiles
 import FHIRSchema
 import FHIRTerminology
 import FHIRValidation
 import JSON
-import Primitives
 
 /// Validates files with the server's validators, without a server.
 package enum FileValidator {
-    private static func hasWrongHash(_ attachment: JSONObject) -> Bool {
-        guard let hash = attachment["hash"]?.string.flatMap(Base64.standard.decode(leniently:)),
-            let data = attachment["data"]?.string.flatMap(Base64.standard.decode(leniently:))
-        else { return false }
-        return (try? SignatureHash.sha1.digest(of: data)) != hash
-    }
-
     /// Blocks. Returns the number of documents that were checked.
     ///
     /// - Parameter profiles: apply to each document. In a Bundle, a profile of another type applies
     ///   to the entries of that type.
+    /// - Parameter base: checks R4's own rules.
     package static func run(
         _ paths: [String], encoding: TextFile.Encoding, profiles urls: [String], packages: [String],
-        notify: @escaping NoticeHandler
+        base: ResourceValidator, notify: @escaping NoticeHandler
     ) throws -> Int {
         let definitions = try packages.flatMap { path in
             try DefinitionPackage(path: path) { if $0.severity != .skipped { notify($0) } }
@@ -35,10 +27,7 @@ package enum FileValidator {
             }
             return (url: url, type: profile.type.name)
         }
-        let (base, validator) = (
-            ResourceValidator(hasWrongHash: hasWrongHash),
-            ProfileValidator(source: source, cache: cache)
-        )
+        let validator = ProfileValidator(source: source, cache: cache)
         var count = 0
         try InputFiles.read(paths, encoding: encoding, notify: notify) { document in
             count += 1

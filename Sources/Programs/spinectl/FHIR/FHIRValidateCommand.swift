@@ -1,5 +1,6 @@
 import TextFiles
 import ArgumentParser
+import FHIRDatabase
 import FHIRTools
 
 /// Needs no cluster. Prints each issue, and exits with 1 if any is an error.
@@ -29,7 +30,8 @@ struct FHIRValidateCommand: AsyncParsableCommand {
         try await FHIRCommand.run {
             let report = FHIRReport { if output.output == .table { print($0) } }
             let checked = try FileValidator.run(
-                paths, encoding: encoding.value, profiles: profile, packages: packages
+                paths, encoding: encoding.value, profiles: profile, packages: packages,
+                base: Validation.validator
             ) {
                 report.add($0)
             }
