@@ -45,6 +45,8 @@ struct SubscriptionScan: Sendable {
         /// As in `ChangeReader`.
         var looksElsewhere: Bool
         var audience: @Sendable () throws -> ViewPolicy.Audience
+        /// For a topic's change at `start`.
+        var people: [PatientPast]?
     }
 
     /// At the notification, or else at the first change that was not examined.
@@ -55,6 +57,9 @@ struct SubscriptionScan: Sendable {
     private(set) var isAtEnd = false
     /// Changes of cursors do not count, or saving one cursor would be the reason to save the next.
     private(set) var hasSkipped = false
+
+    /// The write at `place`, if its topic needs `Request.people`.
+    private var unjudged: RecordVersion?
 
     var position: VersionPosition { place.position }
 
@@ -69,8 +74,14 @@ struct SubscriptionScan: Sendable {
             guard let topic = request.hook.topic else {
                 return try await ofSelection(request, in: replica)
             }
-            return try await replica.withView(base: request.base, linearizable: false) {
-                try of(topic, request, in: $0)
+            var rest: Request = request
+            while true {
+                let scan: SubscriptionScan = try await replica.withView(
+                    base: request.base, linearizable: false
+                ) { [rest] in try of(topic, rest, in: $0) }
+                guard let version = scan.unjudged else { return scan }
+                rest.start = scan.place
+                rest.people = try await PatientPast.all(around: version, in: replica)
             }
         } catch {
             guard error.kind == .noLongerKept else { throw error }
@@ -127,7 +138,14 @@ struct SubscriptionScan: Sendable {
             $0.key.starts(with: topic.prefix)
         }
         while scan.notification == nil, let (change, version) = try walk.next() {
-            let (all, tree) = try topic.events(of: change, version, root: request.root, in: view)
+            let people = change.position == request.start.position ? request.people : nil
+            guard
+                let (all, tree) = try topic.events(
+                    of: change, version, people, root: request.root, in: view)
+            else {
+                scan.unjudged = version
+                break
+            }
             let events = all.filter { !request.delivered.contains($0.json["id"]?.string ?? "") }
             scan.notification = try events.first.map {
                 let marks = try NotifiedMarks(on: $0.subject ?? change.key, in: view)

@@ -35,9 +35,16 @@ package struct SubscriptionTopic: Sendable {
     let prefix: Bytes
     let right: SubscriptionRight
     private let source: Source
+    private var needsPast: @Sendable (JSONObject) -> Bool = { _ in false }
 
     /// Follows the resources of one type, deletions included.
-    package init(type: String, right: SubscriptionRight, events: @escaping Rule) {
+    ///
+    /// - Parameter needsPast: if it holds for the Patient before or after a write, the rule gets `ResourceChange.people`.
+    package init(
+        type: String, right: SubscriptionRight,
+        needsPast: @escaping @Sendable (JSONObject) -> Bool = { _ in false }, events: @escaping Rule
+    ) {
+        self.needsPast = needsPast
         (self.type, prefix, source) = (type, Bytes("\(type)/".utf8), .resources(events))
         self.right = right
     }
@@ -48,18 +55,26 @@ package struct SubscriptionTopic: Sendable {
         self.right = right
     }
 
-    /// - Returns: also the written resource, if there is one.
+    /// - Returns: also the written resource, if there is one; nil if the rule needs `people`.
     func events(
-        of change: LoggedChange, _ version: RecordVersion, root: String, in view: SearchView
+        of change: LoggedChange, _ version: RecordVersion, _ people: [PatientPast]?, root: String,
+        in view: SearchView
     )
-        throws -> (events: [Event], tree: JSONObject?)
+        throws -> (events: [Event], tree: JSONObject?)?
     {
         switch source {
         case .record(let rule):
             return (try version.content.map { try rule($0.value, root) } ?? [], nil)
         case .resources(let rule):
-            guard let written = try ResourceChange(change, version, in: view) else {
+            guard var written = try ResourceChange(change, version, in: view) else {
                 return ([], nil)
+            }
+            if let people {
+                written.people = people
+            } else if [written.previous, written.written].contains(where: {
+                $0.map(needsPast) == true
+            }) {
+                return nil
             }
             return (try rule(written, root).map { ($0, nil) }, written.written)
         }
@@ -78,9 +93,10 @@ package struct ResourceChange: Sendable {
     /// The newest content, at the time of delivery.
     package let latest: JSONObject?
     /// Of a Patient, at the time of delivery.
-    package private(set) var patient: PatientIdentity?
-    /// That person's other Patients by id, and an unrestricted survivor from which this one has been unmerged.
-    package private(set) var merged: [String: JSONObject] = [:]
+    package let patient: PatientIdentity?
+    /// It has also erased the earlier versions, and their changes that had not been delivered.
+    package let isErasure: Bool
+    package fileprivate(set) var people: [PatientPast] = []
 
     /// - Returns: nil if the key names no resource, or its erasure is held.
     /// - Throws: if retention has erased the previous version.
@@ -98,27 +114,8 @@ package struct ResourceChange: Sendable {
         previous = tree(try ChangeWalk.versions(before: change, limit: 1, in: view).first)
         let newest = try reader.history(of: change.key, limit: 2).first { $0.content != nil }
         latest = newest?.position == position ? written : tree(newest)
-        do {
-            patient =
-                key.type == "Patient" ? try view.patientRecords.identity(ofPatient: key.id) : nil
-            var others = patient?.ids ?? []
-            if key.type == "Patient", let former = previous.flatMap(PatientIdentity.successor(of:)),
-                !others.contains(former),
-                try view.patientRecords.identity(ofPatient: former)?.restriction == .unrestricted
-            {
-                others.append(former)
-            }
-            for other in others where other != key.id {
-                merged[other] = try view.patientRecords.patient(other)?.tree
-            }
-        } catch let error as SearchError
-            where error == PatientIdentity.tooManyRecords
-        {
-            // One person must not stop everybody's events. Any of their records may be restricted.
-            var unknown = PatientIdentity(ids: [key.id])
-            unknown.restriction = .veryRestricted
-            patient = unknown
-        }
+        patient = key.type == "Patient" ? try PatientPast.identity(of: key.id, in: view) : nil
+        isErasure = version.isExpunge
     }
 }
 

@@ -4,6 +4,7 @@ import FHIRCore
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
+import FHIRValidation
 import JSON
 import NHSRecords
 import Primitives
@@ -99,34 +100,38 @@ struct EventsAPI: TopicProvider {
             throw FHIRFailure(422, .value, error.message, expression: "Subscription.criteria")
         }
         guard wanted.organisations.isEmpty else { return ExceptionEvents.topic(for: wanted) }
-        return SubscriptionTopic(type: "Patient", right: wanted.right) { change, root in
-            let own = PatientEvent.all(
-                id: change.id, previous: change.previous, written: change.written,
-                latest: change.latest, restriction: change.patient?.restriction ?? .unrestricted)
-            let survivors = PatientEvent.survivorsAffected(
-                previous: change.previous, written: change.written, patient: change.patient
-            ).filter { $0 != change.id }
-            let events: [(PatientEvent, String)] =
-                own.map { ($0, change.id) } + survivors.map { (.recordChange, $0) }
-            return try events.filter { event, number in
-                wanted.events.contains(event)
-                    && wanted.practices?.isDisjoint(with: Self.practices(of: number, change))
-                        != true
-            }.map {
+        return SubscriptionTopic(type: "Patient", right: wanted.right) {
+            PatientIdentity.successorLink(in: $0) != nil || wanted.selects($0)
+        } events: { change, root in
+            try Self.events(of: change, for: wanted).map {
                 try Self.cloudEvent($0, about: $1, of: change, root: root)
             }
         }
     }
 
-    private static func practices(of number: String, _ change: ResourceChange) -> Set<String> {
-        guard number == change.id else {
-            return PatientEvent.practices(
-                ofSurvivor: number, previous: change.previous, latest: change.latest,
-                merged: change.merged)
+    /// With the NHS number that each is about.
+    private static func events(of change: ResourceChange, for wanted: EventSubscription.Criteria)
+        -> [(PatientEvent, String)]
+    {
+        let restriction = change.patient?.restriction ?? .unrestricted
+        let own = PatientEvent.all(
+            id: change.id, previous: change.previous, written: change.written,
+            latest: change.latest, restriction: restriction)
+        var survivors: [String] = change.people.filter(\.changesRestriction).map(\.id)
+        // The write that passed on the restriction may have been erased before its delivery.
+        if change.isErasure, restriction != .unrestricted, let current = change.patient?.current {
+            survivors = [current]
         }
-        return PatientEvent.practices(
-            previous: change.previous, written: change.written, latest: change.latest,
-            restriction: change.patient?.restriction ?? .unrestricted, merged: change.merged)
+        let numbers: [String] = [change.id] + survivors.filter { $0 != change.id }
+        return numbers.filter { NHSNumber.isValid($0) }.flatMap { number in
+            let person: PatientPast? = change.people.first { $0.id == number }
+            // Nothing shows any more where an erased patient was registered.
+            return wanted.delivered(
+                of: number == change.id ? own : [.recordChange],
+                wasSelected: change.isErasure || wanted.selects(person?.before),
+                isSelected: wanted.selects(person?.after)
+            ).map { ($0, number) }
+        }
     }
 
     /// CloudEvents 1.0 in its JSON format. `versionid` is an extension attribute.

@@ -65,24 +65,6 @@ package enum PatientEvent: String, CaseIterable, Sendable {
         return events
     }
 
-    /// The other NHS numbers whose restriction a write of a merged record may have changed.
-    ///
-    /// - Parameter patient: the written record's identity now.
-    package static func survivorsAffected(
-        previous: JSONObject?, written: JSONObject?, patient: PatientIdentity?
-    ) -> [String] {
-        func passedOn(by record: JSONObject?) -> [String: Demographics.Confidentiality] {
-            guard let record, let next = PatientIdentity.successor(of: record) else { return [:] }
-            let label = Demographics.Confidentiality(restrictionOf: record)
-            guard label != .unrestricted else { return [:] }
-            guard let patient, patient.ids.contains(next) else { return [next: label] }
-            return patient.isInvalidated ? [:] : [patient.current: label]
-        }
-        let (old, new) = (passedOn(by: previous), passedOn(by: written))
-        return old == new
-            ? [] : Set(old.keys).union(new.keys).filter { NHSNumber.isValid($0) }.sorted()
-    }
-
     static func practice(in view: JSONValue?) -> JSONValue? {
         view?.items("generalPractitioner").first?["identifier"]?["value"]
     }
