@@ -30,33 +30,6 @@ extension ChangeReader {
             comparesAll: selection.comparesAll + shared)
     }
 
-    /// Calls `body` for each other source. It returns the number of partitions of that source's base, if it knows it.
-    private func forEachOtherSource(_ needs: Needs, _ body: (Int) async throws -> Int?) async throws
-    {
-        guard partition.db.clusterLevel >= .six else { return }
-        for number in partition.db.layout.all where number != partition.number {
-            _ = try await body(number)
-        }
-        guard needs.followsRegistry, let count = try await body(-PartitionLayout.first) else {
-            return
-        }
-        for number in stride(from: 2, through: count, by: 1) { _ = try await body(-number) }
-    }
-
-    private func send(_ given: LinkCall, to source: Int) async throws -> LinkCall.Reply {
-        let db: Database = partition.db.asServer(.policyFacts)
-        guard source != partition.number else { return try await partition.run(given) }
-        guard source < 0, let registry = RemoteRegistry(db) else {
-            return try await db.call(given, in: source)
-        }
-        var call: LinkCall = given
-        (call.forwardTo, call.before, call.after) = (
-            -source, given.before.ofRegistry, given.after?.ofRegistry
-        )
-        call.interest.guards = []
-        return try await registry.send(call)
-    }
-
     /// Ends a new span at the present.
     ///
     /// - Returns: also whether anything but cursors has been written in it.
@@ -83,7 +56,7 @@ extension ChangeReader {
             let call = LinkCall(
                 before: known.revisions[source] == nil ? ChangePoint(time: place.began) : known,
                 wanted: wanted)
-            let reply: LinkCall.Reply = try await send(call, to: source)
+            let reply: LinkCall.Reply = try await partition.send(call, to: source)
             (place.before.revisions[source], after.revisions[source]) = (reply.start, reply.end)
             place.floors[source] = reply.floor
             hasWrites = hasWrites || reply.hasAny
@@ -92,7 +65,7 @@ extension ChangeReader {
         // The others are read later, so no resource is judged by links that are older than itself.
         let types: [Bytes] = selection.types.map { Bytes("\($0)/".utf8) }
         if try await look(at: own, for: types).hasWanted || looksElsewhere, place.followsLinks {
-            try await forEachOtherSource(needs) { source in
+            try await partition.forEachOtherSource(withRegistry: needs.followsRegistry) { source in
                 do { return try await look(at: source, for: []).partitions } catch {
                     // It keeps its earlier state. Only the resources that need its links wait for it.
                     guard FHIRFailure(wrapping: error).isTransient else { throw error }
@@ -240,7 +213,7 @@ extension ChangeReader {
             }
             var call = LinkCall(before: before.allowingSkew, after: after, interest: needs.interest)
             while true {
-                let reply: LinkCall.Reply = try await send(call, to: source)
+                let reply: LinkCall.Reply = try await partition.send(call, to: source)
                 changes += reply.changes.filter { !$0.isOfMark || source == partition.number }
                 guard changes.count <= Self.linkChangesMax else { throw Self.tooManyLinks }
                 guard let next = reply.next else { return reply.partitions }
@@ -248,7 +221,9 @@ extension ChangeReader {
             }
         }
         _ = try await read(partition.number)
-        if !needs.interest.isEmpty { try await forEachOtherSource(needs, read) }
+        if !needs.interest.isEmpty {
+            try await partition.forEachOtherSource(withRegistry: needs.followsRegistry, read)
+        }
         return changes
     }
 

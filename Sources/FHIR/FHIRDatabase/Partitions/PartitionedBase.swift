@@ -35,6 +35,7 @@ package final class PartitionedBase: Sendable {
     package let movedFrom = Mutex<String?>(nil)
     let definitions: DefinitionLease
     package let criteria = CriteriaQueue()
+    let links = LinkWatch()
     private let markers = Mutex<Set<Bytes>>([])
     /// By partition, a time that an earlier request of this member has seen it pass.
     let passed = Mutex<[Int: Int]>([:])

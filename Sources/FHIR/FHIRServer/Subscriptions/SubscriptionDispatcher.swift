@@ -87,9 +87,15 @@ package struct SubscriptionDispatcher: Sendable {
                 failing.add(count - counted)
                 counted = count
                 lag.set(worker.behindSince?.microseconds, of: lagKey)
-                if case .wait(let deadline) = next {
-                    await wait(whileStatusIs: status, until: deadline)
-                }
+                guard case .wait(let deadline) = next else { continue }
+                var check: ContinuousClock.Instant? = worker.watched?.from
+                repeat {
+                    let end = [deadline, check].compactMap(\.self).min()
+                    await wait(whileStatusIs: status, until: end)
+                    guard end != deadline, replica.records.status == status, !Task.isCancelled
+                    else { break }
+                    check = await worker.nextLinkCheck(at: .now)
+                } while check != nil
             } catch {
                 logger.debug(
                     "FHIR Subscription delivery will be retried",

@@ -16,7 +16,7 @@ import Threading
 package struct SubscriptionWorker: Sendable {
     package enum Next: Equatable, Sendable {
         case proceed
-        /// Until the keyspace changes, or until the instant if there is one.
+        /// Until the keyspace changes, `nextLinkCheck` ends the wait, or until the instant if there is one.
         case wait(until: ContinuousClock.Instant?)
     }
 
@@ -60,6 +60,8 @@ package struct SubscriptionWorker: Sendable {
     private var saveAt: ContinuousClock.Instant?
     /// When to look for changed links in other partitions and in the registry; nil if none matter.
     private var lookAt: ContinuousClock.Instant?
+    /// The place from which the last step follows such links, and the time of their first check.
+    package private(set) var watched: (place: ChangePlace, from: ContinuousClock.Instant)?
     /// When the endpoint last accepted a request of this worker; nil if it has not.
     var sentAt: ContinuousClock.Instant?
     /// For a heartbeat, or to store the backlog.
@@ -96,6 +98,7 @@ package struct SubscriptionWorker: Sendable {
     package mutating func step(now clock: @Sendable () -> ContinuousClock.Instant = { .now })
         async throws(FHIRFailure) -> Next
     {
+        watched = nil
         guard let reading = try await read(at: clock()) else { return .wait(until: nil) }
         guard let subscription = reading.subscription,
             ["requested", "active", "error"].contains(subscription.tree["status"]?.string)
@@ -143,12 +146,11 @@ package struct SubscriptionWorker: Sendable {
         // Only the first partition sends the handshake, or changes the status before that.
         let isFollowing: Bool = awaitsHandshake && !replica.storesSubscriptions
         if !isFollowing { isHeldBack = false }
-        var look: ContinuousClock.Instant?
         if case .success(let scan)? = reading.scan {
             if scan.isAtEnd, reading.request?.looksElsewhere == true {
                 lookAt = settings.linkInterval(among: scan.place.others).map { clock() + $0 }
             }
-            look = lookAt.map { max($0, clock() + .milliseconds(50)) }
+            watched = lookAt.map { (scan.place, $0) }
         }
         switch reading.scan {
         case nil: break
@@ -190,7 +192,14 @@ package struct SubscriptionWorker: Sendable {
             subscription.tree["status"] == "error" ? .seconds(5) : .milliseconds(250)
         let poll: ContinuousClock.Instant? = isHeldBack ? clock() + pause : nil
         let retry: ContinuousClock.Instant? = isFollowing ? nil : backoff?.until
-        return .wait(until: [retry, saveAt, wakeAt, end, poll, look].compactMap(\.self).min())
+        return .wait(until: [retry, saveAt, wakeAt, end, poll].compactMap(\.self).min())
+    }
+
+    /// - Returns: when to ask again; nil if a link may have changed elsewhere, so that a step is due.
+    package func nextLinkCheck(at now: ContinuousClock.Instant) async -> ContinuousClock.Instant? {
+        guard let place = watched?.place, let interval = settings.linkInterval(among: place.others)
+        else { return nil }
+        return await replica.nextLinkCheck(of: place, every: interval, at: now)
     }
 
     private func isBlocked(_ subscription: Resource, at now: ContinuousClock.Instant) -> Bool {
