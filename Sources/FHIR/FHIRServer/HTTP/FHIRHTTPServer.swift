@@ -65,8 +65,8 @@ private final class FHIRPort: HTTPService {
         let idle: Duration = .seconds(responder.limits.idleTimeoutSeconds)
         var options = HTTPServiceOptions(idleTimeout: idle)
         options.headLimits = (RequestHead.bytesMax, RequestHead.fieldsMax)
-        // A client may need long to send a refused body. The memory budget ends a response that is not read.
-        (options.lingerTime, options.endsStalledResponses) = (idle, false)
+        // A client may need long to send a refused body.
+        options.lingerTime = idle
         options.isOnlyService = true
         (self.options, self.responder) = (options, responder)
         isSecure = responder.service.settings.security != nil

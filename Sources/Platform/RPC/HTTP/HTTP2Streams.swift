@@ -23,6 +23,7 @@ final class HTTP2Streams: ChannelInboundHandler {
     private var hasFrame: Bool = false
     private var phase: Phase = .serving
     private var timer: Scheduled<Void>?
+    private var stallTimer: Scheduled<Void>?
 
     init(idleTimeout: TimeAmount) { self.idleTimeout = idleTimeout }
 
@@ -33,7 +34,15 @@ final class HTTP2Streams: ChannelInboundHandler {
 
     func handlerRemoved(context: ChannelHandlerContext) {
         timer?.cancel()
-        (timer, self.context) = (nil, nil)
+        stallTimer?.cancel()
+        (timer, stallTimer, self.context) = (nil, nil, nil)
+    }
+
+    /// A client that does not read its socket would never see the resets of its stalled streams.
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        stallTimer.take()?.cancel()
+        guard case let channel = context.channel, !channel.isWritable else { return }
+        stallTimer = context.eventLoop.scheduleTask(in: idleTimeout) { channel.abort() }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -69,6 +69,7 @@ extension HTTPConnection {
             return eventLoop.makeFailedFuture(ChannelError.ioOnClosedChannel)
         }
         let promise: EventLoopPromise<Void> = eventLoop.makePromise()
+        awaitedBytes = bytes.readableBytes
         write(body: bytes, of: exchange, promise: promise)
         context?.flush()
         return promise.futureResult.map { self.noteProgress() }

@@ -23,6 +23,8 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     /// and still waits for the response. The client counts as gone this long after the end of its input.
     private static let halfCloseGrace: TimeAmount = .milliseconds(500)
     private static let unaskedBytesMax: Int = 64 << 10
+    /// A client that reads less than this of a response within the idle timeout has stalled.
+    private static let progressBytesMin: Int = 64 << 10
 
     let eventLoop: any EventLoop
     let peer: SocketAddress?
@@ -54,6 +56,8 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     private var lastActivity: NIODeadline = .now()
     /// The bytes that waited for the client when the idle timer last found it stalled.
     private var unreadBytes: Int = 0
+    /// The size of the piece of a response that its producer waits for the client to take.
+    var awaitedBytes: Int = 0
     private var timer: Scheduled<Void>?
     private var graceTimer: Scheduled<Void>?
 
@@ -92,7 +96,10 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         take(.part(part))
     }
 
-    func channelReadComplete(context: ChannelHandlerContext) { lastActivity = .now() }
+    /// Only the bytes of a wanted body count, so that a trickle of other input cannot keep the connection.
+    func channelReadComplete(context: ChannelHandlerContext) {
+        if let current, !current.hasEnded, !current.discardsBody { lastActivity = .now() }
+    }
 
     func read(context: ChannelHandlerContext) {
         guard !wantsInput else { return context.read() }
@@ -350,19 +357,25 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
             let before: Int = unreadBytes
             // A stream's channel traps when it is asked for an option that it lacks.
             let socket: (any Channel)? = isStream ? nil : context.channel
-            unreadBytes = (try? socket?.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
-            let isOver: Bool =
-                unreadBytes > 0
-                ? port.endsStalledResponses && unreadBytes == before
-                : current.map { $0.reader != nil || $0.isResponseComplete }
-                    ?? (!isStream && now >= lastActivity + port.keepAliveTime)
-            if isOver { return context.close(promise: nil) }
+            // A stream outlasts its exchange only while the end of its response waits.
+            unreadBytes =
+                (try? socket?.syncOptions?.getOption(.bufferedWritableBytes))
+                ?? (isClosing ? 1 : awaitedBytes)
+            if unreadBytes > 0 {
+                if before > 0, before - unreadBytes < Self.progressBytesMin {
+                    return context.channel.abort()
+                }
+            } else if current.map({ $0.reader != nil || $0.isResponseComplete })
+                ?? (!isStream && now >= lastActivity + port.keepAliveTime)
+            {
+                return context.close(promise: nil)
+            }
             checkIdleness(at: now + port.idleTimeout)
         }
     }
 
     /// The client has taken a piece of a response.
-    func noteProgress() { (lastActivity, unreadBytes) = (.now(), 0) }
+    func noteProgress() { (lastActivity, unreadBytes, awaitedBytes) = (.now(), 0, 0) }
 }
 
 /// Measures a request's first line. It misses the bytes that arrive in one read with the previous request.

@@ -22,7 +22,6 @@ final class HTTPPort: Sendable {
     /// Between requests. A proxy must be the first to close, or its next request may meet a closed socket.
     var keepAliveTime: TimeAmount { idleTimeout * 2 }
     let lingerTime: TimeAmount
-    let endsStalledResponses: Bool
     let isOnlyService: Bool
     /// While true, each connection ends after its next response.
     let isShuttingDown: @Sendable () -> Bool
@@ -35,10 +34,7 @@ final class HTTPPort: Sendable {
         let options: HTTPServiceOptions = service.options
         (self.service, self.memory, self.isShuttingDown) = (service, memory, isShuttingDown)
         (idleTimeout, lingerTime) = (options.idleTimeout.timeAmount, options.lingerTime.timeAmount)
-        (endsStalledResponses, isOnlyService) = (
-            options.endsStalledResponses, options.isOnlyService
-        )
-        headLimits = options.headLimits
+        (isOnlyService, headLimits) = (options.isOnlyService, options.headLimits)
     }
 
     /// - Parameter refusal: why the connection is not served.

@@ -13,15 +13,14 @@ package protocol HTTPService: Sendable {
 }
 
 package struct HTTPServiceOptions: Sendable {
-    /// A connection is closed when the server has waited this long for its client to send something.
+    /// A connection is closed when the server has waited this long for its client to send some of a body, and after
+    /// at most twice as long if the client reads too little of a response.
     package var idleTimeout: Duration
     /// How long the rest of a request is read and discarded before its connection is closed. Closing over unread bytes
     /// would reset the connection, and the client might never see the response (RFC 9112 §9.6).
     package var lingerTime: Duration = .seconds(5)
     /// Of the URL and the headers together, and the number of headers. nil takes NIO's limits.
     package var headLimits: (bytes: Int, fields: Int)?
-    /// Closes a connection whose client has read nothing of a response for twice the idle timeout.
-    package var endsStalledResponses: Bool = true
     /// The port has no gRPC. The service then gets the HTTP/2 requests too, and those of a client that has shut down
     /// its sending side.
     package var isOnlyService: Bool = false

@@ -14,12 +14,13 @@ struct WholeRequestService: HTTPService {
     private let handler: HTTP1Handler?
     private let memory: MemoryBudget
     private let bodyBytesMax: Int
+    private let bodyTimeout: Duration
     private let responseBytesGuaranteed: Int
 
     init(_ handler: HTTP1Handler?, settings: RPCServerSettings) {
         options = HTTPServiceOptions(idleTimeout: settings.http1IdleTimeout)
         (self.handler, memory) = (handler, settings.memory)
-        bodyBytesMax = settings.http1BodyBytesMax
+        (bodyBytesMax, bodyTimeout) = (settings.http1BodyBytesMax, settings.requestTimeout)
         responseBytesGuaranteed = settings.responseBytesGuaranteed
     }
 
@@ -45,7 +46,7 @@ struct WholeRequestService: HTTPService {
             return refuse(exchange, Self.text(417, HTTPExpectation.unsupportedMessage))
         }
         exchange.receiveBody(
-            bytesMax: bodyBytesMax, isAwaited: expectation == .continueFirst, within: nil
+            bytesMax: bodyBytesMax, isAwaited: expectation == .continueFirst, within: bodyTimeout
         ) {
             switch $0 {
             case .success(let body): call(exchange, body)

@@ -35,6 +35,8 @@ package final class RPCCallContext: @unchecked Sendable {
     var request: ByteBuffer?
     /// The client has sent its last frame.
     var requestEnded = false
+    /// When the liveness timer first found the request unfinished.
+    var unfinishedSince: NIODeadline?
     var sentHeaders = false
     /// The answer is complete, or nobody wants it any more.
     var finished = false

@@ -25,6 +25,8 @@ package struct RPCServerSettings: Sendable {
     /// Bytes of requests that the client has not finished, over all streams of a connection. The stream
     /// that exceeds it ends with RESOURCE_EXHAUSTED.
     package var partialRequestBytesMax = 64 << 20
+    /// A client has this long to finish an HTTP/1.1 body, or the request of a call that takes one message.
+    package var requestTimeout: Duration = .seconds(120)
     /// Bytes of a request's header block, decoded (SETTINGS_MAX_HEADER_LIST_SIZE). A larger one is
     /// a connection error.
     package var headerListBytesMax = 64 << 10

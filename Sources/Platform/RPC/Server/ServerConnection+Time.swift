@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Primitives
 
 extension ServerConnection {
     // MARK: Deadlines
@@ -54,6 +55,7 @@ extension ServerConnection {
         if isBlocked, now - outbox.lastTaken >= settings.outboundStallTimeout.timeAmount {
             return giveUpReader()
         }
+        endUnfinishedRequests(now: now)
         switch liveness.look(now: now) {
         case .nothing:
             break
@@ -67,6 +69,18 @@ extension ServerConnection {
             logger.debug("closing a connection whose client does not respond to pings")
             close()
         }
+    }
+
+    private func endUnfinishedRequests(now: NIODeadline) {
+        for call in calls.values.filter({ !$0.requestEnded && !$0.finished }) {
+            if case .bidirectional = call.method { continue }
+            let since: NIODeadline = call.unfinishedSince ?? now
+            call.unfinishedSince = since
+            guard now - since >= settings.requestTimeout.timeAmount else { continue }
+            let cause: String = "the request was not complete after \(settings.requestTimeout)"
+            fail(call, RPCStatus(.deadlineExceeded, cause, cause: .notApplied))
+        }
+        flushIfNeeded()
     }
 
     /// Bytes wait, and the client has taken none for a while.
