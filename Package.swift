@@ -242,7 +242,7 @@ let package = Package(
             "Routing",
             [
                 "Coordination", "Primitives", "RPC", "RecordModel", "RecordStore", "Transactions",
-                "WireProtocol", nioCore, protobuf,
+                "ResourceLimits", "WireProtocol", nioCore, protobuf,
             ]),
         api(
             "EtcdAPI",

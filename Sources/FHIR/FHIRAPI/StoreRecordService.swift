@@ -149,66 +149,101 @@ package struct StoreRecordService: RecordService {
         }
     }
 
-    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
-    /// memory budget from the reading thread until the task takes them.
+    /// A result is charged to the request from the reading thread on, and to background work until its task takes it.
+    /// One that does not fit is dropped, and read again once there is room.
     package func read<Value: Sendable>(
         linearizable: Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
-        let (source, origin, reservation) = try prepareRead(on: nil)
-        return try finish(
-            await source.scan(keyspace, mode: ReadMode(linearizable: linearizable), for: origin) {
-                reader throws(RecordReadFailure) -> Value? in
+        let memory = ReadMemory(store.limits.memory)
+        while true {
+            let (source, origin) = try prepareRead(on: nil)
+            let result: Result<Value?, NodeError> = await source.scan(
+                keyspace, mode: ReadMode(linearizable: linearizable), for: origin
+            ) { reader throws(RecordReadFailure) -> Value? in
                 let (value, bytes) = try body(reader)
-                return reservation.resize(to: bytes) ? .some(value) : .none
-            }, reservation)
+                return memory.fits(bytes) ? .some(value) : .none
+            }
+            if let value = try finish(result, memory) { return value }
+            try await memory.awaitRoom()
+        }
     }
 
     package func readBriefly(
         linearizable: Bool, on loop: any EventLoop, _ body: @escaping BriefRead
     ) async throws(RecordServiceError) -> (any Error)? {
-        let (source, origin, reservation) = try prepareRead(on: loop)
-        var context = RequestContext(origin, keyspace: keyspace)
-        context.isBrief = true
-        let result: Result<(any Error)??, NodeError> = await withUnsafeContinuation { waiting in
-            source.scan(mode: ReadMode(linearizable: linearizable), context) {
-                reader throws(RecordReadFailure) -> (any Error)?? in
-                let (failure, bytes) = try body(reader)
-                return reservation.resize(to: bytes) ? .some(failure) : .none
-            } completion: {
-                waiting.resume(returning: $0)
+        let memory = ReadMemory(store.limits.memory)
+        while true {
+            let (source, origin) = try prepareRead(on: loop)
+            var context = RequestContext(origin, keyspace: keyspace)
+            context.isBrief = true
+            let result: Result<(any Error)??, NodeError> = await withUnsafeContinuation { waiting in
+                source.scan(mode: ReadMode(linearizable: linearizable), context) {
+                    reader throws(RecordReadFailure) -> (any Error)?? in
+                    let (failure, bytes) = try body(reader)
+                    return memory.fits(bytes) ? .some(failure) : .none
+                } completion: {
+                    waiting.resume(returning: $0)
+                }
             }
+            if let failure = try finish(result, memory) { return failure }
+            try await memory.awaitRoom()
         }
-        return try finish(result, reservation)
     }
 
     private func prepareRead(on loop: (any EventLoop)?) throws(RecordServiceError) -> (
-        any Store, HTTPRequestOrigin, MemoryReservation
+        any Store, HTTPRequestOrigin
     ) {
         guard isServed() else { throw Self.moved }
         guard store.takesReads else { throw RecordServiceError(.overloaded) }
         let caller = FHIRCaller.current
         let isPublic = caller.map { $0.admission == nil } ?? false
-        return (
-            isPublic ? publicStore : store, origin(of: caller, on: loop),
-            MemoryReservation(.processing, in: store.limits.memory)
-        )
+        return (isPublic ? publicStore : store, origin(of: caller, on: loop))
     }
 
-    private func finish<Value>(
-        _ result: Result<Value?, NodeError>, _ reservation: MemoryReservation
-    )
-        throws(RecordServiceError) -> Value
+    /// - Returns: nil if the result did not fit.
+    private func finish<Value>(_ result: Result<Value?, NodeError>, _ memory: ReadMemory)
+        throws(RecordServiceError) -> Value?
     {
-        reservation.forceResize(to: 0)
         switch result {
-        case .success(.some(let value)): return value
-        case .success(.none): throw .unavailable(reason: reservation.budget.exhaustedMessage)
+        case .success(let value):
+            if value != nil { memory.keep() }
+            return value
         case .failure(.readTimedOut)
         where store.status(of: keyspace).map({ $0.appliedIndex < $0.commitIndex }) == true:
             throw .unavailable(reason: "this member is behind in applying writes")
         case .failure(let error): throw RecordServiceError(error)
         }
+    }
+}
+
+/// The memory of one read's result. The reading thread and the task never use it at the same time.
+private final class ReadMemory: @unchecked Sendable {
+    private let budget: MemoryBudget
+    private let request: MemoryCharge? = MemoryCharge.current
+    /// nil as long as the result takes nothing.
+    private var charge: MemoryCharge?
+    private var bytes: Int = 0
+    private var hasWaited: Bool = false
+
+    init(_ budget: MemoryBudget) { self.budget = budget }
+
+    func fits(_ bytes: Int) -> Bool {
+        guard bytes > 0 else { return true }
+        let own = charge ?? MemoryCharge(to: request?.account ?? RequestAccount(in: budget))
+        (charge, self.bytes) = (own, bytes)
+        return own.resize(forRead: bytes) == nil
+    }
+
+    /// The task has taken the result.
+    func keep() {
+        if let request { charge?.move(to: request) } else { charge?.release() }
+    }
+
+    func awaitRoom() async throws(RecordServiceError) {
+        guard let charge, !hasWaited else { throw RecordServiceError(.overload, in: budget) }
+        hasWaited = true
+        try await charge.retrying { charge.resize(forRead: bytes) }
     }
 }
 

@@ -4,6 +4,7 @@ import FHIRCore
 import FHIRSearch
 import FHIRValidation
 import RecordModel
+import ResourceLimits
 import Synchronization
 
 /// One FHIR base for one caller: read, search and transact, without HTTP (decision 0050).
@@ -231,7 +232,11 @@ package struct Database: Sendable {
                 afterFailures: number - 1)
             if pause > .zero { try? await Task.sleep(for: pause * .random(in: 0...1.0)) }
             do {
-                if let value = try await rechecking(attempt) { return value }
+                let value: Value? =
+                    number == 0
+                    ? try await rechecking(attempt)
+                    : try await MemoryCharge.scoped { try await rechecking(attempt) }
+                if let value { return value }
             } catch {
                 throw FHIRFailure(wrapping: error)
             }

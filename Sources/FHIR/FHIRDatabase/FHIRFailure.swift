@@ -61,6 +61,8 @@ package struct FHIRFailure: Error, Sendable {
         case referredTo(by: String)
         /// A SearchParameter has a fault that published packages have too.
         case onlyAsDraft
+        /// The request gets no more memory.
+        case memory
     }
 
     package var cause: Cause?
@@ -110,6 +112,15 @@ package struct FHIRFailure: Error, Sendable {
                 .unavailable, .transient, "Not done, try again later: \(reason)",
                 retryAfterSeconds: 1)
             isStoreUnavailable = true
+        case .noMemory(let reason):
+            self.init(.unavailable, .throttled, "Not done: \(reason)", retryAfterSeconds: 1)
+            (cause, isStoreUnavailable) = (.memory, true)
+        case .tooMuchMemory(let limit):
+            self.init(
+                .oversized, .tooCostly,
+                "The request needs more than \(limit) bytes of memory, which is the limit for one under --request-memory-bytes. Split it, or lower _count"
+            )
+            cause = .memory
         case .outcomeUnknown(let reason):
             self.init(
                 .outcomeUnknown, .timeout,
@@ -255,7 +266,7 @@ package struct FHIRFailure: Error, Sendable {
             ]
         case .onlyAsDraft:
             issue["extension"] = [["url": "urn:spine:issue:only-as-draft", "valueBoolean": true]]
-        case .closed, nil: break
+        case .closed, .memory, nil: break
         }
         return ["resourceType": "OperationOutcome", "issue": [.object(issue)]]
     }

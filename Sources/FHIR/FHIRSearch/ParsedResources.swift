@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 import RecordModel
 import Synchronization
@@ -11,14 +12,20 @@ package final class ParsedResources: Sendable {
 
     package init() {}
 
-    fileprivate func resource(_ record: Record, at position: VersionPosition, form: Resource.Form)
+    fileprivate func resource(
+        _ record: Record, at position: VersionPosition, form: Resource.Form,
+        charge: Resource.Charge?
+    )
         throws -> Resource?
     {
         // The key may have another version, or be in another base.
         if let known = state.withLock({ $0.resources[record.key] }), known.record == record {
             return known.position == position ? known : Resource(known, at: position)
         }
-        guard let resource = try Resource(checking: record, position: position, form: form) else {
+        guard
+            let resource = try Resource(
+                checking: record, position: position, form: form, charge: charge)
+        else {
             return nil
         }
         state.withLock { state in
@@ -30,14 +37,30 @@ package final class ParsedResources: Sendable {
     }
 }
 
+/// Where a view gets the memory for the resources that it parses.
+package protocol ViewMemory: AnyObject {
+    /// - Returns: an object that keeps the bytes charged while it lives.
+    func hold(_ bytes: Int) throws -> (any AnyObject & Sendable)?
+}
+
 extension SearchView {
+    /// A view that parses no more than this is not charged for the trees.
+    private static let unchargedBytes: Int = 16 << 10
+
     func parse(_ record: Record, at position: VersionPosition, form: Resource.Form = .tree) throws
         -> Resource?
     {
         checkForReview(record.key)
-        guard let parsed else {
-            return try Resource(checking: record, position: position, form: form)
+        parsedBytes += record.value.count
+        var charge: Resource.Charge?
+        if parsedBytes > Self.unchargedBytes {
+            // The text, its strings, and about 64 bytes for each value.
+            charge = try memory?.hold(
+                record.value.withUnsafeBytes { 2 * $0.count + 64 * $0.valueMarkCount })
         }
-        return try parsed.resource(record, at: position, form: form)
+        guard let parsed else {
+            return try Resource(checking: record, position: position, form: form, charge: charge)
+        }
+        return try parsed.resource(record, at: position, form: form, charge: charge)
     }
 }

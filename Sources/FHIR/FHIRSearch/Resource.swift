@@ -16,16 +16,22 @@ package final class Resource: Sendable {
         case index
     }
 
+    /// From `ViewMemory`.
+    package typealias Charge = any AnyObject & Sendable
+
     package let record: Record
     package let position: VersionPosition
     package let key: ResourceKey
     /// The text of `tree`; nil if the record was parsed at once.
     package let index: CompactJSON?
+    private let charge: Charge?
     private let parsed = AtomicLazyReference<FHIRNode>()
 
     /// nil if the key names no resource, or the value is not JSON of that type and id. Key-value clients and earlier
     /// releases can store such records.
-    package init?(_ record: Record, position: VersionPosition, form: Form = .tree) {
+    package init?(
+        _ record: Record, position: VersionPosition, form: Form = .tree, charge: Charge? = nil
+    ) {
         guard let key = ResourceKey(record.key) else { return nil }
         // Only Patients have readers that need no tree.
         index =
@@ -39,7 +45,7 @@ package final class Resource: Sendable {
         }
         self.record = record
         self.position = position
-        self.key = key
+        (self.key, self.charge) = (key, charge)
     }
 
     /// Without `meta.versionId` and `meta.lastUpdated`, which are the record's, and without secrets.
@@ -68,21 +74,23 @@ package final class Resource: Sendable {
     }
 
     init(_ other: Resource, at position: VersionPosition) {
-        (record, key, index) = (other.record, other.key, other.index)
+        (record, key, index, charge) = (other.record, other.key, other.index, other.charge)
         self.position = position
         if let node = other.parsed.load() { _ = parsed.storeIfNil(node) }
     }
 
     /// - Throws: if a resource's record fails its checksum.
-    convenience init?(checking record: Record, position: VersionPosition, form: Form = .tree) throws
-    {
+    convenience init?(
+        checking record: Record, position: VersionPosition, form: Form = .tree,
+        charge: Charge? = nil
+    ) throws {
         guard record.matchesChecksum || ResourceKey(record.key) == nil else {
             throw SearchError(
                 .damaged,
                 "Revision \(record.modRevision) of this record is corrupt: it fails its checksum. An operator should run spinectl doctor"
             )
         }
-        self.init(record, position: position, form: form)
+        self.init(record, position: position, form: form, charge: charge)
     }
 
     /// `tree` with the `SubscriptionSecrets`. It must not reach a client.

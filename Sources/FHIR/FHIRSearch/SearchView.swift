@@ -73,6 +73,9 @@ package final class SearchView {
     /// One of its lookups has found an invalidated patient, so the response may need a notice.
     package internal(set) var hasMetInvalidated = false
     package var parsed: ParsedResources?
+    package var memory: (any ViewMemory)?
+    /// The stored bytes of all resources that it has parsed.
+    var parsedBytes: Int = 0
     /// Set for the criteria of a conditional interaction, in which one word of a name must not
     /// select a person.
     package var matchesWholeNames = false

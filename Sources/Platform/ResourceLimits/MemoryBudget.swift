@@ -9,8 +9,8 @@ import Synchronization
 /// is refused. A client that holds memory therefore loses it before other clients are refused.
 ///
 /// The memory of a `RequestAccount` cannot be evicted, so large ones have shares: the largest may take half of the budget,
-/// and the others three eighths together. The largest can therefore finish while the others are refused, and an eighth
-/// is left for small requests.
+/// and the others three eighths together. The largest can therefore finish while the others are refused. They leave the
+/// last eighth to small requests, and evict only stalled clients.
 package final class MemoryBudget: Sendable {
     /// What reserved bytes are used for.
     package enum Use: String, CaseIterable, Sendable {
@@ -106,14 +106,17 @@ package final class MemoryBudget: Sendable {
             let growth = bytes - entry.bytes
             let isLarge: Bool = reservation.isOfRequest && bytes > limitBytes / 256
             if growth > 0 {
-                let missing = growth - (limitBytes - state.usedBytes)
+                let room: Int = limitBytes - (isLarge ? limitBytes / 8 : 0)
+                let missing = growth - (room - state.usedBytes)
                 let victims: [ObjectIdentifier]? =
                     if entry.isEvicted
                         || isLarge && state.sharedBytes(with: id, at: bytes) > limitBytes / 8 * 3
                     {
                         nil
                     } else if missing > 0 {
-                        Self.victims(in: state, toFree: missing, for: id, of: bytes, now: now)
+                        Self.victims(
+                            in: state, toFree: missing, for: id, of: isLarge ? .max : bytes,
+                            now: now)
                     } else {
                         []
                     }

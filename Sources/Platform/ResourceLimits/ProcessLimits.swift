@@ -19,19 +19,19 @@ package final class ProcessLimits: Sendable {
     private let connectionsMax: Int
     private let made = Mutex<[ConnectionLimiter]>([])
 
-    /// - Parameter cgroupBytes: the process's memory limit, if it has one.
+    /// - Parameter memoryBytes: all that the process may use.
     package init(
         requestMemoryBytes: Int = requestMemoryDefault,
-        descriptors: DescriptorPlan = DescriptorPlan(), cgroupBytes: Int? = nil
+        descriptors: DescriptorPlan = DescriptorPlan(), memoryBytes: Int = .max
     ) {
         memory = MemoryBudget(limitBytes: requestMemoryBytes)
         self.descriptors = descriptors
-        connectionsMax = (cgroupBytes ?? .max) / Self.memoryPerConnection
+        connectionsMax = memoryBytes / Self.memoryPerConnection
     }
 
     /// An eighth of the memory limit: a request is copied several times on its way to the log.
-    package static func requestMemoryBytes(cgroupBytes: Int?) -> Int {
-        min(max((cgroupBytes ?? .max) / 8, requestMemoryRange.lowerBound), requestMemoryDefault)
+    package static func requestMemoryBytes(of memoryBytes: Int) -> Int {
+        min(max(memoryBytes / 8, requestMemoryRange.lowerBound), requestMemoryDefault)
     }
 
     /// All limiters that `makeLimiter` has returned.

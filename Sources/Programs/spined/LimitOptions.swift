@@ -30,9 +30,9 @@ struct LimitOptions: ParsableArguments {
     var diskReserveBytes = 256 << 20
     @Option(
         help:
-            "Bytes of memory for the requests and responses of all listeners. The default is at most an eighth of the cgroup's memory limit."
+            "Bytes of memory for the requests and responses of all listeners. (default: an eighth of --memory-bytes, from 64 MiB to 1 GiB)"
     )
-    var requestMemoryBytes = ProcessLimits.requestMemoryBytes(cgroupBytes: LimitOptions.cgroupBytes)
+    var requestMemoryBytes: Int?
     @Flag(
         help:
             "Read table files with direct I/O, bypassing the kernel's page cache, so that only --cache-bytes caches them."
@@ -104,8 +104,9 @@ struct LimitOptions: ParsableArguments {
         try check("--max-txn-ops", maxTxnOps, in: 1...NodeConfiguration.txnOperationsLimit)
         try check("--max-request-bytes", maxRequestBytes, in: 1...NodeConfiguration.recordBytesMax)
         try check("--disk-reserve-bytes", diskReserveBytes, in: 0...(1 << 50))
-        try check(
-            "--request-memory-bytes", requestMemoryBytes, in: ProcessLimits.requestMemoryRange)
+        if let bytes = requestMemoryBytes {
+            try check("--request-memory-bytes", bytes, in: ProcessLimits.requestMemoryRange)
+        }
         configuration.directReads = directReads
         configuration.txnOperationsMax = maxTxnOps
         configuration.requestBytesMax = maxRequestBytes

@@ -13,7 +13,7 @@ struct MachineOptions: ParsableArguments {
     var cores: Int?
     @Option(
         help:
-            "Bytes of memory to size the cache and the thread pools for, on a shared machine. It is not a limit. (default: $SPINED_MEMORY_BYTES; at most the machine's memory and the cgroup's limit)"
+            "Bytes of memory to size the cache, the requests, the connections and the thread pools for. (default: $SPINED_MEMORY_BYTES; at most the machine's memory and the cgroup's limit)"
     )
     var memoryBytes: Int?
     @Option(
@@ -106,7 +106,7 @@ struct MachineOptions: ParsableArguments {
         configuration.memtableBytes = memtableBytes
     }
 
-    private func memory() throws(ConfigurationError) -> Int {
+    func memory() throws(ConfigurationError) -> Int {
         let given = try Self.value(
             memoryBytes, "--memory-bytes", or: "SPINED_MEMORY_BYTES", in: (1 << 20)...(1 << 50))
         let physical = Int(clamping: ProcessInfo.processInfo.physicalMemory)

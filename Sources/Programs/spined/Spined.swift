@@ -255,7 +255,7 @@ struct Spined: AsyncParsableCommand {
         ]
         try PortCheck.run(listeners.flatMap { flag, urls in urls.map { (flag: flag, url: $0) } })
         configuration.setProcessLimits(
-            requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
+            requestMemoryBytes: limits.requestMemoryBytes, memoryBytes: try machine.memory(),
             metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
             logger: logger)
         let isJoining =

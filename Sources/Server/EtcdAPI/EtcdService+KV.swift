@@ -4,7 +4,6 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
-import ResourceLimits
 import Routing
 import StoreAPI
 import SwiftProtobuf
@@ -24,20 +23,13 @@ extension EtcdService {
         ]
     }
 
-    /// A response beyond the memory budget could never be sent, so it is not built.
-    private var answerLimits: AnswerLimits {
-        AnswerLimits(
-            bytesMax: min(
-                AnswerLimits.read.bytesMax, store.limits.memory.limitBytes))
-    }
-
     private func range(_ wire: Etcdserverpb_RangeRequest, _ call: ServiceCall) throws(EtcdError) {
         let keyspace = try call.keyspace()
         let request = try RangeRequest(wire)
         @Sendable func answer(
             _ reader: RecordReader
         ) throws(RecordReadFailure) -> ByteBuffer {
-            let result = try reader.range(request, answerLimits)
+            let result = try reader.range(request, store.answerLimits)
             return KVResponseEncoder(
                 header: header(revision: reader.completeRevision, keyspace: keyspace)
             ).range(result)
@@ -99,7 +91,7 @@ extension EtcdService {
             @Sendable func answer(
                 _ reader: RecordReader
             ) throws(RecordReadFailure) -> Etcdserverpb_TxnResponse {
-                let result = try reader.compare(request, answerLimits)
+                let result = try reader.compare(request, store.answerLimits)
                 return Etcdserverpb_TxnResponse(
                     result, header: header(revision: reader.completeRevision, keyspace: keyspace))
             }
@@ -159,7 +151,7 @@ extension EtcdService {
         guard let reader = call.valueOrFail(result) else { return }
         // A scan also waits for locks.
         if isScan || reader.isBrief || !reader.pendingTransactions.isEmpty {
-            return store.scan(result, context, body) {
+            return store.scanForResponse(result, context, body) {
                 if let response = call.valueOrFail($0) { send(call, response) }
             }
         }

@@ -198,7 +198,7 @@ extension ServiceCall {
         _ found: Result<RecordReader, NodeError>, _ context: RequestContext, _ store: any Store,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
     ) {
-        store.scan(
+        store.scanForResponse(
             found, context, body,
             completion: { result in
                 switch result {

@@ -34,9 +34,9 @@ import Testing
     }
 
     @Test func theBudgetIsAnEighthOfTheLimitWithinItsRange() {
-        let limits: [Int?] = [nil, 64 << 30, 2 << 30, 128 << 20]
+        let limits: [Int] = [.max, 64 << 30, 2 << 30, 128 << 20]
         #expect(
-            limits.map { ProcessLimits.requestMemoryBytes(cgroupBytes: $0) >> 20 } == [
+            limits.map { ProcessLimits.requestMemoryBytes(of: $0) >> 20 } == [
                 1024, 1024, 256, 64,
             ])
     }

@@ -4,11 +4,15 @@ import RecordModel
 struct AnswerRoom {
     let limits: AnswerLimits
     private(set) var left: Int
+    private let mayHold: (@Sendable (Int) -> Bool)?
 
-    init(_ limits: AnswerLimits) {
-        self.limits = limits
+    init(_ limits: AnswerLimits, mayHold: (@Sendable (Int) -> Bool)? = nil) {
+        (self.limits, self.mayHold) = (limits, mayHold)
         left = limits.bytesMax
     }
+
+    /// Whether the process has the memory for these bytes beside those that are taken.
+    func isGranted(_ bytes: Int) -> Bool { mayHold?(limits.bytesMax - left + bytes) != false }
 
     mutating func take(_ bytes: Int) { left -= min(bytes, left) }
 

@@ -12,7 +12,7 @@ import RecordModel
 ///    record of the answer.
 struct RangeCollector {
     private let request: RangeRequest
-    private let room: Int
+    private let room: AnswerRoom
     /// Records that are looked at from the first key on; `.max`: all.
     let fetchLimit: Int
     /// Records that the answer can hold, and one more for `more`; `.max`: all.
@@ -23,7 +23,7 @@ struct RangeCollector {
     private(set) var bytes = 0
     private(set) var isOverfull = false
 
-    init(_ request: RangeRequest, room: Int) {
+    init(_ request: RangeRequest, room: AnswerRoom) {
         self.request = request
         self.room = room
         // More records than memory can hold are no limit.
@@ -52,10 +52,11 @@ struct RangeCollector {
         bytes += record.answerBytes
         records.append(record)
         if records.count >= gatheredMax { shrink() }
-        if bytes > room {
+        if bytes > room.left {
             shrink()
-            isOverfull = bytes > (kept < .max ? room / 2 : room)
+            isOverfull = bytes > (kept < .max ? room.left / 2 : room.left)
         }
+        if !isOverfull { isOverfull = !room.isGranted(bytes) }
     }
 
     private mutating func shrink() {

@@ -64,7 +64,9 @@ extension RecordReader {
             guard version.position < below else { return !isLast }
             let version = version.only(parts)
             bytes += version.answerBytes
-            guard page.versions.count < limit, bytes <= bytesMax || page.versions.isEmpty else {
+            guard page.versions.count < limit,
+                page.versions.isEmpty || bytes <= bytesMax && mayHold?(bytes) != false
+            else {
                 page.last = page.versions.last?.position
                 return false
             }

@@ -29,6 +29,7 @@ extension RecordReader {
         let changed = try PastMatches.find(query, at: past, limits, shard)
         return try reading { () throws(RecordStoreError) in
             var page = QueryPage(query, at: past, limits, shard)
+            page.mayHold = mayHold
             try page.fill(changed)
             return page.result
         }
@@ -45,6 +46,7 @@ private struct QueryPage {
     private let past: RevisionCut
     private let limits: QueryLimits
     private let shard: ShardView
+    var mayHold: (@Sendable (Int) -> Bool)?
     private(set) var result: QueryResult
     private var bytes = 0
     private var work = 0
@@ -118,10 +120,11 @@ private struct QueryPage {
 
     private mutating func add(_ record: Record) -> Bool {
         let record = record.only(query.parts)
+        let total: Int = bytes + record.answerBytes
         guard result.records.count < query.limit,
-            result.records.isEmpty || bytes + record.answerBytes <= limits.bytesMax
+            result.records.isEmpty || total <= limits.bytesMax && mayHold?(total) != false
         else { return false }
-        bytes += record.answerBytes
+        bytes = total
         result.records.append(record)
         return true
     }

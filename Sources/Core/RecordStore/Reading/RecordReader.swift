@@ -32,6 +32,9 @@ package struct RecordReader: Sendable {
     /// queries, histories, exports and lists of leases or their keys. After a no they return at once, and their result,
     /// or refusal, means nothing. nil: it is always wanted.
     package var isAwaited: (@Sendable () -> Bool)?
+    /// Asked as a range, a query or a history grows, with the bytes of all its records. After a no, a range is refused
+    /// as `answerTooLarge`, and a page ends early.
+    package var mayHold: (@Sendable (Int) -> Bool)?
     /// Whether reads are refused as `locked` if a prepared transaction would change their result.
     package var meetsPreparedWrites = false
     /// The reader was handed to an event loop, where only `Store.scan` and `Store.attemptInMemory` may read rows with it.
@@ -122,7 +125,7 @@ package struct RecordReader: Sendable {
         let shard = try shard()
         if let refusal = Operation.range(request).validate() { throw .refused(refusal) }
         try checkPrepared(Footprint(request.range), at: request.revision)
-        var room = AnswerRoom(limits)
+        var room = AnswerRoom(limits, mayHold: mayHold)
         return try shard.range(request, &room)
     }
 
@@ -140,7 +143,7 @@ package struct RecordReader: Sendable {
         var walk = path
         try shard.checkRanges(txn, &walk)
         walk = path
-        var room = AnswerRoom(limits)
+        var room = AnswerRoom(limits, mayHold: mayHold)
         return try shard.readOnly(txn, &walk, &room)
     }
 

@@ -14,7 +14,7 @@ extension ShardView {
         _ request: RangeRequest, _ room: inout AnswerRoom
     ) throws(RecordReadFailure) -> RangeResult {
         let past = try pastRevision(request).map(cut) ?? moment
-        var collector = RangeCollector(request, room: room.left)
+        var collector = RangeCollector(request, room: room)
         let count: Int
         do {
             if let past {

@@ -5,6 +5,7 @@ import JSON
 import ObjectStorage
 import Primitives
 import RecordModel
+import ResourceLimits
 
 /// Puts documents back into resources: `reserving` leaves a slot in each `data`, the caller encodes the result in any
 /// format, and `text` fills the slots while it is read.
@@ -113,6 +114,8 @@ package struct DocumentText: Sendable {
                 "The request would examine more than \(bytesMax) bytes of content in the document bucket. Leave 'data' out of it"
             )
         }
+        // The buffer grows by doubling, and its user makes a copy.
+        try await MemoryCharge.current?.take(3 * count)
         var (text, bytes): (DocumentText, Bytes) = (self, [])
         while let piece = try await text.next(db) { bytes += piece }
         return bytes

@@ -36,7 +36,7 @@ package struct ReadHints: Sendable {
     }
 }
 
-/// A view's result that counts towards the memory budget until its task takes it.
+/// A view's result that is charged to its request.
 package protocol HoldsRecords {
     var bytesRead: Int { get }
 }
@@ -47,7 +47,7 @@ struct ViewRunner: Sendable {
     private typealias Body = @Sendable (SearchView) throws -> Int
 
     /// The state of one view between its runs. A run and the task that awaits it never use it at the same time.
-    private final class Rounds: @unchecked Sendable {
+    private final class Rounds: ViewMemory, @unchecked Sendable {
         let db: Database
         let body: Body
         var options: ViewOptions
@@ -55,6 +55,10 @@ struct ViewRunner: Sendable {
         var known = PartitionReads.Known()
         var identities: RegistryReads.Known?
         var parsed: ParsedResources?
+        var account: RequestAccount?
+        /// Up to this, the account is not refused a further resource: a view that only looks something up, as for the audit
+        /// log, must not fail because of other requests.
+        var unrefusedBytes: Int = 0
 
         // Of the last run.
         var failure: FHIRFailure?
@@ -71,6 +75,17 @@ struct ViewRunner: Sendable {
             _ body: @escaping Body
         ) {
             (self.db, self.options, self.snapshot, self.body) = (db, options, snapshot, body)
+        }
+
+        func hold(_ bytes: Int) throws -> (any AnyObject & Sendable)? {
+            guard let account else { return nil }
+            let charge = MemoryCharge(to: account)
+            guard let refusal = charge.resize(to: bytes, force: account.bytes <= unrefusedBytes)
+            else { return charge }
+            let refused = FHIRFailure(refusal, in: account.budget)
+            // The run fails even if its body goes on without the resource.
+            failure = refused
+            throw refused
         }
 
         /// A confinement and a screen serve one view, so each run makes its own.
@@ -119,18 +134,19 @@ struct ViewRunner: Sendable {
             view.now = Int64(clamping: now)
             view.codes = { [unowned view, db] in try Definitions(db).codes($0, in: view) }
             (view.parsed, view.registryLink) = (parsed, db.services)
+            (view.memory, unrefusedBytes) = (self, (account?.bytes ?? 0) + 1 << 20)
             view.registry = identities.map(RegistryReads.init)
             var bytes: Int = 0
             failure = nil
             do { bytes = try body(view) } catch  where !(error is RecordReadFailure) {
-                failure = FHIRFailure(wrapping: error)
+                failure = failure ?? FHIRFailure(wrapping: error)
             }
             (revision, reading, work) = (view.revision, view.state?.reading, view.work)
             missing = view.partitions?.missing ?? []
             missingNumbers = view.registry?.missing ?? []
             wantsDetails = view.registry?.wantsDetails == true
             lacksDefinitions = view.partitions?.lacksDefinitions == true
-            return bytes
+            return missing.isEmpty && missingNumbers.isEmpty ? bytes : 0
         }
     }
 
@@ -198,8 +214,7 @@ struct ViewRunner: Sendable {
         rounds.known.definitions = base?.definitions.leased(db)
         rounds.known.isPast = rounds.snapshot.isPast
         rounds.identities = registry.map { _ in [:] }
-        var memory: MemoryReservation?
-        defer { memory?.forceResize(to: 0) }
+        rounds.account = context?.values.account
         var (work, bytes) = (0, 0)
         rounds.parsed =
             context?.values.parsed ?? (base == nil && registry == nil ? nil : ParsedResources())
@@ -253,10 +268,6 @@ struct ViewRunner: Sendable {
                 }
             } else {
                 bytes += try await fetch(rounds.missing, into: rounds)
-            }
-            memory = memory ?? MemoryReservation(.processing, in: db.settings.memory)
-            guard memory?.resize(to: bytes) == true else {
-                throw FHIRFailure(.unavailable(reason: db.settings.memory.exhaustedMessage))
             }
         }
         throw FHIRFailure(wrapping: SearchView.tooManyForeign)

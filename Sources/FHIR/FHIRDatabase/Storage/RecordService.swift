@@ -157,6 +157,10 @@ final class AppliedParts: Sendable {
 package enum RecordServiceError: Error, Hashable, Sendable {
     /// Certainly not done, and may succeed later: no leader, a full queue, a stopping node.
     case unavailable(reason: String)
+    /// Certainly not done: other requests have the memory budget.
+    case noMemory(reason: String)
+    /// Certainly not done: the request needs more memory than one may have.
+    case tooMuchMemory(limit: Int)
     /// A write that may or may not have been applied. Never retried by the layer below.
     case outcomeUnknown(reason: String)
     /// Every replica refused it alike; changed nothing.

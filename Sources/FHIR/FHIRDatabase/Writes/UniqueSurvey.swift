@@ -46,7 +46,10 @@ final class UniqueSurvey: Sendable {
         defer { memory.forceResize(to: 0) }
         while !calls.isEmpty {
             var suspects: [Bytes] = []
-            for (partition, page) in try await db.call(calls) {
+            let pages = try await MemoryCharge.scoped { () throws(FHIRFailure) in
+                try await db.call(calls)
+            }
+            for (partition, page) in pages {
                 let isOfChanges: Bool = calls[partition]?.since != nil
                 if isOfChanges || revisions[partition] == nil {
                     revisions[partition] = page.revision

@@ -41,6 +41,8 @@ struct BinaryUpload {
     }
 
     private static let pieceBytes: Int = 1 << 20
+    /// While a piece takes longer than this, the budget may evict the upload.
+    private static let stallTime: Duration = .seconds(2)
 
     private let db: Database
     private let settings: DocumentSettings?
@@ -48,7 +50,8 @@ struct BinaryUpload {
     private let format: ResourceFormat?
     private let declaredBytes: Int?
     private let name: String
-    private let reservation: MemoryReservation
+    private let charge: MemoryCharge
+    private var heldBytes: Int = 0
 
     private var inline: Bytes = []
     private var writer: DocumentWriter?
@@ -60,14 +63,12 @@ struct BinaryUpload {
     private var contentBytesMax: Int { settings?.bytesMax ?? db.limits.bodyBytesMax }
 
     /// nil unless the request may need it.
-    ///
-    /// - Parameter reservation: grows with what is held.
     init?(
-        _ request: FHIRRequest, _ head: RequestHead, isCompressed: Bool, db: Database,
-        reservation: MemoryReservation
+        _ request: FHIRRequest, _ head: RequestHead, isCompressed: Bool, db: Database
     ) {
         guard request.route.carriesBinary(request.method), !isCompressed else { return nil }
-        (self.db, settings, self.reservation) = (db, db.documents, reservation)
+        (self.db, settings) = (db, db.documents)
+        charge = MemoryCharge(to: RequestAccount.current ?? RequestAccount(in: db.settings.memory))
         type = HeaderElement(head.fields[.contentType] ?? "")
         (format, declaredBytes) = (ResourceFormat(type), head.declaredBodyBytes)
         name = request.route.id.map { "Binary/\($0)" } ?? "Binary"
@@ -77,6 +78,7 @@ struct BinaryUpload {
     }
 
     mutating func receive(_ upload: inout Upload) async throws(FHIRFailure) -> Received {
+        defer { charge.release() }
         do throws(FHIRFailure) { return try await split(&upload) } catch {
             writer?.discard()
             throw error
@@ -106,7 +108,7 @@ struct BinaryUpload {
                         "Apart from its data, the Binary has more than \(db.limits.bodyBytesMax) bytes"
                     )
                 }
-                try reserve(beside: splitter.rest.count)
+                try await reserve(beside: splitter.rest.count)
                 guard upload.isIncomplete else { break }
                 text = splitter.take(try await next(&upload))
             }
@@ -118,7 +120,7 @@ struct BinaryUpload {
         while upload.isIncomplete, declaredBytes == nil, count <= wholeBytesMax {
             held.append(try await next(&upload))
             count += held[held.count - 1].count
-            try reserve(beside: count)
+            try await reserve(beside: count)
         }
         if !upload.isIncomplete, count <= wholeBytesMax {
             var body = ByteBuffer()
@@ -145,15 +147,29 @@ struct BinaryUpload {
                 )
             }
             try await append(piece)
-            try reserve(beside: held.count * Self.pieceBytes)
+            try await reserve(beside: held.count * Self.pieceBytes)
         }
         return .split(resource: nil, try await finish())
     }
 
     private func next(_ upload: inout Upload) async throws(FHIRFailure) -> Bytes {
-        try await upload.receivePiece(
-            of: Self.pieceBytes, limits: db.limits, memory: reservation.budget
-        ).withUnsafeReadableBytes { Bytes($0) }
+        let memory: MemoryBudget = db.settings.memory
+        let stall = Task { [charge, heldBytes, client = upload.client] in
+            try await Task.sleep(for: Self.stallTime)
+            let evictable = MemoryReservation(.receiving, in: memory) { client.abort() }
+            charge.release()
+            evictable.forceResize(to: heldBytes)
+            return evictable
+        }
+        defer { stall.cancel() }
+        let piece: ByteBuffer = try await upload.receivePiece(
+            of: Self.pieceBytes, limits: db.limits, memory: memory)
+        stall.cancel()
+        if let evictable = try? await stall.value {
+            evictable.forceResize(to: 0)
+            try await charge.take(heldBytes)
+        }
+        return piece.withUnsafeReadableBytes { Bytes($0) }
     }
 
     private mutating func append(_ bytes: Bytes) async throws(FHIRFailure) {
@@ -178,12 +194,10 @@ struct BinaryUpload {
         }
     }
 
-    private func reserve(beside other: Int) throws(FHIRFailure) {
+    private mutating func reserve(beside other: Int) async throws(FHIRFailure) {
         let own: Int = writer.map { min(4 * $0.count, DocumentWriter.memoryBytes) } ?? inline.count
-        guard !reservation.resize(to: own + other) else { return }
-        throw FHIRFailure(
-            503, .throttled, "Not done: \(reservation.budget.exhaustedMessage)",
-            retryAfterSeconds: 1)
+        try await charge.take(own + other - heldBytes)
+        heldBytes = own + other
     }
 
     /// Deletes the uploaded content of a write that is known not to have been applied.

@@ -57,8 +57,7 @@ extension FHIRResponder {
         }
         let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
         guard reservation.resize(to: text.memoryBytes) else {
-            throw FHIRFailure(
-                503, .throttled, "Not done: \(memory.exhaustedMessage)", retryAfterSeconds: 1)
+            throw FHIRFailure(.overload, in: memory)
         }
         let db: Database = service.db
         let start: Bytes = try await text.begin(db)
@@ -80,8 +79,8 @@ extension FHIRResponder {
                 try await EventLoopExecutor.leave {
                     var (text, piece): (DocumentText?, Bytes?) = (unsent.take(), start)
                     while let bytes = piece {
-                        try await writer.write(bytes.withUnsafeBytes(ByteBuffer.init(bytes:)))
-                        reservation.recordProgress()
+                        try await SlicingWriter(base: writer, reservation: reservation)
+                            .write(bytes.withUnsafeBytes(ByteBuffer.init(bytes:)))
                         piece = try await text?.next(db)
                     }
                 }

@@ -70,6 +70,8 @@ extension FHIRService {
         let download = Download((start, text, first))
         var answer = FHIRAnswer(status: 200)
         answer.stream = FHIRStream(contentType: ExportParameters.mediaType) {
+            download.state.withLock { $0.1.memoryBytes }
+        } next: {
             var (file, text, lines) = download.state.withLock { $0 }
             while lines.isEmpty, !text.isAtEnd || !file.isFinished {
                 try Task.checkCancellation()

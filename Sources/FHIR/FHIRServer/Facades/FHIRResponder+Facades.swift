@@ -128,16 +128,16 @@ extension FHIRResponder {
         upload.digests = try BodyDigests(head.fields)
         var limits = service.limits
         if !isLarge { limits.bodyBytesMax = limits.facadeBodyBytesMax }
-        return Array(buffer: try await upload.receive(limits: limits, memory: memory))
+        let body: ByteBuffer = try await upload.receive(limits: limits, memory: memory)
+        try await MemoryCharge.current?.take(
+            body: body.readableBytes, weight: body.withUnsafeReadableBytes(BodyDecoder.weight(of:)))
+        return Array(buffer: body)
     }
 
     private func run(
         _ handler: FacadeOperation.Handler, of mounted: borrowing MountedFacade,
         _ store: ResourceStore, _ body: FacadeBody?, listsPatients: Bool
     ) async throws -> FacadeResponse {
-        let processing = body.map { _ in MemoryReservation(.processing, in: memory) }
-        processing?.forceResize(to: body?.bytes.count ?? 0)
-        defer { processing?.forceResize(to: 0) }
         do {
             return store.addingWarnings(
                 to: try await handler(store, body ?? .empty), listsPatients: listsPatients)

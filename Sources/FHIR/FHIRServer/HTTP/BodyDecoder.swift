@@ -69,11 +69,12 @@ struct BodyDecoder {
         FHIRFailure(415, .notSupported, "The body's \(rule)")
     }
 
-    /// Removes the content coding. `reservation` grows with the output.
+    /// Removes the content coding. The output is reserved in `memory` until this returns.
     func inflate(
-        _ body: ByteBuffer, bytesMax: Int, reservation: MemoryReservation
+        _ body: ByteBuffer, bytesMax: Int, memory: MemoryBudget
     ) throws(FHIRFailure) -> ByteBuffer {
         guard isGzip else { return body }
+        let reservation = MemoryReservation(.processing, in: memory)
         var size = 0
         do {
             return try Gzip.decompress(body) {
@@ -88,14 +89,11 @@ struct BodyDecoder {
                 throw FHIRFailure(
                     413, .tooLong, "The inflated body is larger than \(bytesMax) bytes")
             }
-            throw FHIRFailure(
-                503, .throttled, "Not done: \(reservation.budget.exhaustedMessage)",
-                retryAfterSeconds: 1)
+            throw FHIRFailure(.overload, in: memory)
         }
     }
 
-    /// A body's weight at the admission gate, which expects a parsed body to take four times its
-    /// weight. A body of many short values weighs more than its size.
+    /// A parsed body takes about four times its weight. A body of many short values weighs more than its size.
     static func weight(of body: UnsafeRawBufferPointer) -> Int {
         max(body.count, body.valueMarkCount * valueBytes / 4)
     }

@@ -272,16 +272,14 @@ struct FHIRResponder: Sendable {
     ) async throws(FHIRFailure) -> ServerResponse {
         let (method, route) = (request.method, request.route)
         try encoder.checkAcceptable(request)
-        let processing = MemoryReservation(.processing, in: memory)
-        defer { processing.forceResize(to: 0) }
+        let charge: MemoryCharge? = MemoryCharge.current
+        defer { charge?.release() }
         var body: ReceivedBody?
         if method == .put || method == .patch
             || method == .post && (head.hasBody || !route.allowsEmptyBody)
         {
-            body = try await ReceivedBody(
-                of: request, head, from: &upload, db: service.db, reservation: processing)
+            body = try await ReceivedBody(of: request, head, from: &upload, db: service.db)
         }
-        processing.forceResize(to: body?.byteCount ?? 0)
 
         let client = upload.client
         let response: ServerResponse
@@ -314,6 +312,7 @@ struct FHIRResponder: Sendable {
             if error.status < 500 { body?.discard() }
             throw error
         }
+        charge?.release()
         // The response to a write is the only record of its outcome, so it is never dropped.
         return try response.reserved(
             in: memory, client: client, mayDrop: method == .get || route.isSearchByPost)

@@ -7,6 +7,8 @@ import ResourceLimits
 /// A response body that is produced while it is sent, at the pace at which the client reads.
 struct FHIRStream: Sendable {
     var contentType: String
+    /// The memory that it keeps between two chunks.
+    var heldBytes: @Sendable () async -> Int = { 0 }
     /// The next chunk, or nil at the end. An error aborts the connection, so that a body that was
     /// cut short never looks complete.
     var next: @Sendable () async throws -> [UInt8]?
@@ -23,8 +25,8 @@ struct FHIRStream: Sendable {
             let compressor = isGzip ? GzipCompressor() : nil
             let overhead = isGzip ? GzipCompressor.stateBytes : 0
             try await EventLoopExecutor.leave {
-                while let chunk = try await context.run(next) {
-                    reservation.forceResize(to: chunk.count + overhead)
+                while let chunk = try await context.run({ try await MemoryCharge.scoped(next) }) {
+                    reservation.forceResize(to: 2 * chunk.count + overhead + (await heldBytes()))
                     try await slicing.write(
                         ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))
                     reservation.forceResize(to: 0)

@@ -72,9 +72,7 @@ struct Upload {
         case .success(let bytes): return bytes
         case .failure(.tooLarge):
             throw FHIRFailure(413, .tooLong, "The body is larger than \(limits.bodyBytesMax) bytes")
-        case .failure(.outOfMemory):
-            throw FHIRFailure(
-                503, .throttled, "Not done: \(memory.exhaustedMessage)", retryAfterSeconds: 1)
+        case .failure(.outOfMemory): throw FHIRFailure(.overload, in: memory)
         case .failure(.tooSlow):
             throw FHIRFailure(
                 408, .timeout, "The body took longer than \(limits.bodySecondsMax) seconds")

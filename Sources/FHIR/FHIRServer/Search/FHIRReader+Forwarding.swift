@@ -64,6 +64,7 @@ extension FHIRReader {
         let forwarder = RequestForwarder(head, limits: settings.limits, memory: settings.memory)
         guard let response = try await forwarder.send(&upload, toOneOf: members) else { return nil }
         let (collected, bytesMax) = (Collected(), settings.limits.pageBytesMax)
+        try await MemoryCharge.current?.take(min(response.body.length ?? .max, bytesMax))
         do {
             try await response.body.write(to: Collector(collected: collected, bytesMax: bytesMax))
         } catch BodyFailure.tooLarge {

@@ -104,7 +104,7 @@ package struct FHIRReader: Sendable {
         return withheld.map { Response($0) } ?? response
     }
 
-    /// Runs `body` in its turn, with the memory of one page reserved.
+    /// Runs `body` in its turn, with an account of its own.
     private func limited<Value>(_ body: () async throws(FHIRFailure) -> Value)
         async throws(FHIRFailure) -> Value
     {
@@ -114,17 +114,12 @@ package struct FHIRReader: Sendable {
                 retryAfterSeconds: 1))
         _ = await gate.withAdmission {
             // The HTTP server reserves the response once it has it.
-            let page = MemoryReservation(.processing, in: settings.memory)
-            defer { page.forceResize(to: 0) }
-            do throws(FHIRFailure) {
-                guard page.resize(to: settings.limits.pageBytesMax) else {
-                    throw FHIRFailure(
-                        503, .throttled, "Not done: \(settings.memory.exhaustedMessage)",
-                        retryAfterSeconds: 1)
+            let charge = MemoryCharge(to: RequestAccount(in: settings.memory))
+            defer { charge.end() }
+            result = await FHIRContext { $0.memory = charge }.run {
+                do throws(FHIRFailure) { return .success(try await body()) } catch {
+                    return .failure(error)
                 }
-                result = .success(try await body())
-            } catch {
-                result = .failure(error)
             }
         }
         return try result.get()

@@ -2,6 +2,7 @@ import FHIRCore
 import FHIRDatabase
 import JSON
 import RecordModel
+import ResourceLimits
 
 extension FHIRService {
     /// FHIR R4 "RESTful API", batch and transaction: POST of a Bundle to the base.
@@ -60,8 +61,8 @@ extension FHIRService {
         }
         let names = EntryNames(entries.compactMap { try? $0.get() }.filter(\.createsResource))
         var answers = [JSONValue](repeating: .null, count: entries.count)
-        var bytesRead = 0
-        await withTaskGroup(of: (index: Int, answer: JSONValue, bytesRead: Int).self) { group in
+        var spending = EntrySpending()
+        await withTaskGroup(of: EntryResult.self) { group in
             var next = 0
             while next < min(limits.batchConcurrencyMax, entries.count) {
                 let index = next
@@ -70,12 +71,16 @@ extension FHIRService {
             }
             while let done = await group.next() {
                 answers[done.index] = done.answer
-                bytesRead += done.bytesRead
+                spending.add(done)
                 guard next < entries.count else { continue }
                 let index = next
-                let isSpent = bytesRead > limits.batchReadBytesMax
+                let skipped: EntryResult? = spending.skipping(index, limits)
                 group.addTask {
-                    isSpent ? spentEntry(index) : await batchEntry(entries[index], index, names)
+                    if let skipped {
+                        skipped
+                    } else {
+                        await batchEntry(entries[index], index, names)
+                    }
                 }
                 next += 1
             }
@@ -85,32 +90,27 @@ extension FHIRService {
 
     private func batchEntry(
         _ parsed: Result<BundleEntry, FHIRFailure>, _ index: Int, _ names: EntryNames
-    ) async -> (index: Int, answer: JSONValue, bytesRead: Int) {
+    ) async -> EntryResult {
         do throws(FHIRFailure) {
             let entry = try parsed.get()
             try names.checkIndependent(entry)
-            return await answer(entry)
+            return await answer(entry, keptIn: MemoryCharge.current)
         } catch {
-            return (index, BundleEntry.response(error), 0)
+            return EntryResult(index: index, answer: BundleEntry.response(error))
         }
     }
 
-    /// What was read so far would not fit the answer: the client asks again for the rest.
-    func spentEntry(_ index: Int) -> (index: Int, answer: JSONValue, bytesRead: Int) {
-        let failure = FHIRFailure(
-            413, .tooCostly,
-            "This entry was skipped because earlier entries read more than \(limits.batchReadBytesMax) bytes. Send it in another request"
-        )
-        return (index, BundleEntry.response(failure.at(entry: index)), 0)
-    }
-
     /// One entry performed by itself. Writes show their resource only when asked to.
-    func answer(
-        _ entry: BundleEntry
-    ) async -> (index: Int, answer: JSONValue, bytesRead: Int) {
-        do throws(FHIRFailure) {
+    ///
+    /// - Parameter kept: gets the memory of the response. What else the entry has used is released.
+    func answer(_ entry: BundleEntry, keptIn kept: MemoryCharge?) async -> EntryResult {
+        let part: MemoryCharge? = MemoryCharge.part()
+        defer { part?.end() }
+        do {
             try db.checkWork()
-            let answer = try await perform(entry.request)
+            let answer = try await FHIRContext { $0.memory = part }.run {
+                try await perform(entry.request)
+            }
             if answer.stream != nil {
                 throw FHIRFailure(
                     400, .notSupported, "This response is a stream, which a Bundle cannot hold")
@@ -118,14 +118,64 @@ extension FHIRService {
             let withBody =
                 entry.isRead || entry.request.route.operation != nil
                 || entry.request.prefer.returning == .representation
-            return (
-                entry.index,
-                BundleEntry.response(answer, base: entry.request.base, withBody: withBody),
-                answer.bytesRead
-            )
+            let response = BundleEntry.response(
+                answer, base: entry.request.base, withBody: withBody)
+            if let part, let kept {
+                // The response to a write is the only record of its outcome.
+                let bytes: Int = response.responseBytes
+                try await part.retrying { part.resize(to: bytes, force: !entry.isRead) }
+                part.move(to: kept)
+            }
+            return EntryResult(index: entry.index, answer: response, bytesRead: answer.bytesRead)
         } catch {
-            audit?.noteFailure(error, ofEntry: entry.request)
-            return (entry.index, BundleEntry.response(error.at(entry: entry.index)), 0)
+            let failure = FHIRFailure(wrapping: error)
+            audit?.noteFailure(failure, ofEntry: entry.request)
+            return EntryResult(
+                index: entry.index, answer: BundleEntry.response(failure.at(entry: entry.index)),
+                refusal: failure.cause == .memory ? failure : nil)
+        }
+    }
+}
+
+struct EntryResult {
+    var index: Int
+    var answer: JSONValue
+    var bytesRead: Int = 0
+    /// Set if it has failed for lack of memory.
+    var refusal: FHIRFailure?
+}
+
+/// What the entries of a bundle have taken so far. Once that is too much, the client asks again for the rest.
+struct EntrySpending {
+    private var bytesRead: Int = 0
+    private var refusal: FHIRFailure?
+
+    mutating func add(_ done: EntryResult) {
+        (bytesRead, refusal) = (bytesRead + done.bytesRead, refusal ?? done.refusal)
+    }
+
+    /// nil if the entry may be performed.
+    func skipping(_ index: Int, _ limits: FHIRLimits) -> EntryResult? {
+        guard refusal != nil || bytesRead > limits.batchReadBytesMax else { return nil }
+        let failure: FHIRFailure =
+            refusal
+            ?? FHIRFailure(
+                413, .tooCostly,
+                "This entry was skipped because earlier entries read more than \(limits.batchReadBytesMax) bytes. Send it in another request"
+            )
+        return EntryResult(index: index, answer: BundleEntry.response(failure.at(entry: index)))
+    }
+}
+
+extension JSONValue {
+    /// About the memory of the tree, of its text, and of the copy of that which is sent.
+    fileprivate var responseBytes: Int {
+        switch self {
+        case .object(let object):
+            object.members.reduce(64) { $0 + 2 * $1.name.utf8.count + 24 + $1.value.responseBytes }
+        case .array(let values): values.reduce(64) { $0 + $1.responseBytes }
+        case .string(let text), .number(let text): 32 + 3 * text.utf8.count
+        case .bool, .null: 32
         }
     }
 }

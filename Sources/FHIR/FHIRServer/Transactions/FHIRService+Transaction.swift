@@ -3,6 +3,7 @@ import FHIRCore
 import FHIRDatabase
 import JSON
 import RecordModel
+import ResourceLimits
 
 extension FHIRService {
     private static let criteriaDepthMax = 20
@@ -40,6 +41,7 @@ extension FHIRService {
             let all = await read(
                 entries.filter { $0.isRead && !$0.sharesMoment }, from: db, adding: together)
             for (index, response) in all.responses { answers[index] = response }
+            if let kept = MemoryCharge.current { all.charge?.move(to: kept) }
             return answers
         }
         throw .contended(attempts: limits.conflictRetriesMax + 1)

@@ -1,10 +1,13 @@
 import FHIRDatabase
 import JSON
+import ResourceLimits
 
 /// The responses to some reads of a transaction, by entry.
 struct TransactionReads {
     var responses: [Int: JSONValue] = [:]
-    var bytes = 0
+    var spending = EntrySpending()
+    /// The memory of the responses.
+    var charge: MemoryCharge? = MemoryCharge.part()
 }
 
 extension BundleEntry {
@@ -20,7 +23,7 @@ extension BundleEntry {
 extension FHIRService {
     /// The partitions that a transaction's write must take along for its reads.
     func rehearse(_ entries: [BundleEntry]) async -> ReadNeeds {
-        await db.rehearse { _ = await read(entries, from: $0) }
+        await MemoryCharge.scoped { await db.rehearse { _ = await read(entries, from: $0) } }
     }
 
     /// Reads at one moment, which is that of the write if there is one.
@@ -44,7 +47,7 @@ extension FHIRService {
         }
     }
 
-    /// One after another, until the responses exceed `batchReadBytesMax`.
+    /// One after another, until the responses have taken too much.
     func read(
         _ entries: [BundleEntry], from source: Database,
         adding earlier: TransactionReads = TransactionReads()
@@ -52,10 +55,12 @@ extension FHIRService {
         var (service, reads): (FHIRService, TransactionReads) = (self, earlier)
         service.db = source
         for entry in entries {
-            let isSpent: Bool = reads.bytes > limits.batchReadBytesMax
-            let done = isSpent ? spentEntry(entry.index) : await service.answer(entry)
+            let done: EntryResult =
+                if let skipped = reads.spending.skipping(entry.index, limits) { skipped } else {
+                    await service.answer(entry, keptIn: reads.charge)
+                }
             reads.responses[entry.index] = done.answer
-            reads.bytes += done.bytesRead
+            reads.spending.add(done)
         }
         return reads
     }

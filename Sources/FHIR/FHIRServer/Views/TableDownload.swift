@@ -3,6 +3,7 @@ import FHIRPath
 import FHIRSearch
 import JSON
 import Primitives
+import ResourceLimits
 import Synchronization
 import Threading
 
@@ -47,12 +48,12 @@ actor TableDownload {
     func answer() async throws -> FHIRAnswer {
         for _ in 0..<Self.firstStepsMax
         where !isFinished && max(unsent.count, table.bytesRead) < Table.sliceBytes {
-            try await advance()
+            try await MemoryCharge.scoped { @Sendable in try await advance() }
         }
         var answer = FHIRAnswer(status: 200)
-        answer.stream = FHIRStream(contentType: table.writer.format.contentType) {
-            try await self.next()
-        }
+        answer.stream = FHIRStream(
+            contentType: table.writer.format.contentType,
+            heldBytes: { await self.table.lines.count }, next: { try await self.next() })
         return answer
     }
 
@@ -60,7 +61,7 @@ actor TableDownload {
         if let failure { throw failure }
         do {
             while unsent.isEmpty, !isFinished {
-                try await advance()
+                try await MemoryCharge.scoped { @Sendable in try await advance() }
                 if let withheld = await service.audit?.flush(request, status: 200, isFirst: false) {
                     throw withheld
                 }

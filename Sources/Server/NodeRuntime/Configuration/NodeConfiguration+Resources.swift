@@ -34,10 +34,12 @@ extension NodeConfiguration {
     /// Sets `processLimits` from the process's limits on descriptors and memory. Call it after
     /// `logBytesKept`, `cacheBytes` and `pools` are final.
     package mutating func setProcessLimits(
-        requestMemoryBytes: Int, cgroupBytes: Int?, metricsListeners: Int, fhirListeners: Int,
+        requestMemoryBytes: Int?, memoryBytes: Int, metricsListeners: Int, fhirListeners: Int,
         logger: Logger
     ) {
         let descriptors = Self.descriptorsMax
+        let requestMemoryBytes: Int =
+            requestMemoryBytes ?? ProcessLimits.requestMemoryBytes(of: memoryBytes)
         let plan = DescriptorPlan(
             descriptors: descriptors,
             listeners: .init(
@@ -48,11 +50,11 @@ extension NodeConfiguration {
             // Every segment stays open. The log grows to four times `logBytesKept` for a slow member.
             logSegments: 4 * (logBytesKept / logSegmentBytes + 1))
         processLimits = ProcessLimits(
-            requestMemoryBytes: requestMemoryBytes, descriptors: plan, cgroupBytes: cgroupBytes)
+            requestMemoryBytes: requestMemoryBytes, descriptors: plan, memoryBytes: memoryBytes)
         logger.info(
             "resource limits",
             metadata: [
-                "cgroupBytes": "\(cgroupBytes?.description ?? "none")",
+                "memoryBytes": "\(memoryBytes)",
                 "cacheBytes": "\(cacheBytes)", "requestMemoryBytes": "\(requestMemoryBytes)",
                 "descriptors": "\(descriptors)",
                 "openTables": "\(plan.tableFiles?.description ?? "all")",
@@ -67,10 +69,10 @@ extension NodeConfiguration {
                     "limit": "\(descriptors)", "needed": "\(descriptors + plan.missingDescriptors)",
                 ])
         }
-        if let cgroupBytes, cacheBytes + requestMemoryBytes > cgroupBytes / 4 * 3 {
+        if cacheBytes + requestMemoryBytes > memoryBytes / 4 * 3 {
             logger.warning(
-                "--cache-bytes and --request-memory-bytes take over three quarters of the cgroup's memory limit: the process may be killed",
-                metadata: ["limit": "\(cgroupBytes)"])
+                "--cache-bytes and --request-memory-bytes take over three quarters of this member's memory: the process may be killed",
+                metadata: ["limit": "\(memoryBytes)"])
         }
     }
 }

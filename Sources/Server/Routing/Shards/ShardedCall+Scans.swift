@@ -3,6 +3,7 @@ import NIOCore
 import Primitives
 import RPC
 import RecordModel
+import ResourceLimits
 import StoreAPI
 import SwiftProtobuf
 import WireProtocol
@@ -45,6 +46,8 @@ extension ShardedCall {
         _ request: Etcdserverpb_RangeRequest, over shards: [ShardMap.Shard], at moment: UInt64?
     ) async throws -> Etcdserverpb_RangeResponse {
         var (response, bytes) = (Etcdserverpb_RangeResponse(), 0)
+        let charge = MemoryCharge(to: RequestAccount(in: store.limits.memory))
+        defer { charge.release() }
         for shard in request.sortOrder == .descend ? shards.reversed() : shards {
             var part = request
             if request.limit > 0 {
@@ -55,9 +58,10 @@ extension ShardedCall {
                 MethodPath.KV.range, try part.buffer(), to: shard,
                 with: moment.map { (.moment, "\($0)") })
             bytes += message.readableBytes
-            guard bytes <= AnswerLimits.read.bytesMax else {
-                throw EtcdError.answerTooLarge(limit: AnswerLimits.read.bytesMax)
+            guard bytes <= store.answerLimits.bytesMax else {
+                throw EtcdError.answerTooLarge(limit: store.answerLimits.bytesMax)
             }
+            guard charge.resize(to: 2 * bytes) == nil else { throw EtcdError.tooManyRequests }
             let found = try Etcdserverpb_RangeResponse(message)
             response.header = found.header
             response.kvs += found.kvs

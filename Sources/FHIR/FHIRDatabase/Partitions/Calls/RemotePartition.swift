@@ -51,6 +51,10 @@ package struct RemotePartition {
             throw FHIRFailure(
                 .outcomeUnknown(reason: "partition \(base).\(number): \(error)"))
         case .served(let bytes):
+            // The reply of a write is the only record of its outcome.
+            if Call.kind.mayRepeat, bytes.count > MemoryCharge.unrefusedBytes {
+                try await MemoryCharge.current?.take(4 * bytes.count)
+            }
             var reply = ByteReader(bytes)
             do {
                 if let account { account.add(work: try Int(from: &reply)) }

@@ -10,7 +10,7 @@ extension FHIRFailure: WireValue {
         case .closed: wire.put(1)
         case .referredTo(let name): wire.put(2, name)
         case .onlyAsDraft: wire.put(3)
-        case nil: break
+        case .memory, nil: break
         }
     }
 
