@@ -6,12 +6,13 @@ import statistics
 
 from lib.cluster import ClusterError
 
-from . import load, stores
+from . import load, overload_fhir, stores
 from .head_to_head import QUICK_KEYS, as_measured, load_keys
 from .progress import say
 from .results import print_bars, table
 
-OPERATIONS = ["get", "put"]
+# The last one is `overload_fhir`.
+OPERATIONS = ["get", "put", "pds"]
 # The most that any of them gets done is the peak.
 SATURATING_CLIENTS = [256, 1000]
 QUICK_SATURATING_CLIENTS = [256]
@@ -47,6 +48,15 @@ def run(options, results):
         raise ClusterError("the servers and the load generator need a core each, and there is one")
     # What this process starts inherits it; the servers are told another.
     os.sched_setaffinity(0, {cores[-1]})
+    operations = [name for name in options.only if name != "pds"]
+    bars = key_value(options, results, cores, operations) if operations else []
+    if "pds" in options.only and "spined" in options.servers:
+        bars += overload_fhir.run(options, results, cores[0])
+    print_bars(bars)
+
+
+def key_value(options, results, cores, operations):
+    """Prints its table, and returns its bars."""
     rows, shares = [], {}
     # One after the other, so that each has the whole core: they are held against their own peak.
     for store in stores.both(options.dir, options, core=cores[0]):
@@ -55,7 +65,7 @@ def run(options, results):
             say(f"Loading {options.keys:,} keys into {store.name}")
             load_keys(options, store, options.keys)
             store.restart()
-            for operation in options.only:
+            for operation in operations:
                 peak, figures = overloaded(options, results, store, operation)
                 # Overload must not look good beside clients that asked for too little.
                 best = max(peak, *(one["good_rate"] for one in figures.values()))
@@ -79,8 +89,8 @@ def run(options, results):
           "Generator: its share of its core.\n")
     table(["operation", "server", "load", "sent a second", "good", "of the best", "refused", "p99", "lost",
            "generator"], rows)
-    print_bars([(f"good answers at {BAR_LOAD} times the saturating load over the best, {operation}",
-                 shares.get(("spined", operation, BAR_LOAD)), ">=", BAR_SHARE) for operation in options.only])
+    return [(f"good answers at {BAR_LOAD} times the saturating load over the best, {operation}",
+             shares.get(("spined", operation, BAR_LOAD)), ">=", BAR_SHARE) for operation in operations]
 
 
 def overloaded(options, results, store, operation):

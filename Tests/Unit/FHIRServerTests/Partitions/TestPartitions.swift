@@ -7,6 +7,7 @@ import FHIRServer
 import Primitives
 import RPC
 import RecordModel
+import ResourceLimits
 import Synchronization
 
 /// The partitions of a base in memory, with one clock. Those with even numbers are reached through encoded calls.
@@ -150,8 +151,11 @@ final class TestPartitions: FHIRBaseDirectory, GroupTransport {
         }
         let connection: PartitionedBase.Connection = { [self] request throws(RPCClientError) in
             await Task.detached {
-                (try? await servePartitionCall(request, among: self, settings: self.common.database))
-                    ?? []
+                let charge = MemoryCharge(to: RequestAccount(in: self.common.memory))
+                return await FHIRContext { $0.memory = charge }.run {
+                    (try? await servePartitionCall(
+                        request, among: self, settings: self.common.database)) ?? []
+                }
             }.value
         }
         return .elsewhere([connection])

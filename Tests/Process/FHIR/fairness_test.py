@@ -1,0 +1,79 @@
+"""Slow and costly requests delay only their like (docs/operations/overload.md). The tests compare the order of responses."""
+
+import http.client
+import json
+import os
+import select
+import signal
+from contextlib import ExitStack, closing
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from FHIR.documents_test import MIB, content, give_bucket, letter, minio  # noqa: F401
+from Harness.calls import eventually
+from Keyspaces.fhir_bases_test import expect, served
+from lib import fhir, reindexing
+from NHS import people
+from NHS.clients import PDS
+
+# Each value is compared with the whole text of each candidate.
+TEXTS = "value-string:contains=" + ",".join(f"aaaaaaaaaz{number}" for number in range(99))
+
+
+def begin(stack, node, method, path, body=None):
+    """Sends a request, and returns its connection."""
+    base = urlsplit(node.fhir)
+    connection = stack.enter_context(closing(http.client.HTTPConnection(base.hostname, base.port, timeout=120)))
+    connection.request(method, f"{base.path}/{path}", body, {"Content-Type": fhir.MEDIA_TYPE, "Prefer": "return=minimal"})
+    return connection
+
+
+def answered(connections):
+    return [each for each in connections if select.select([each.sock], [], [], 0)[0]]
+
+
+def has_unread_request(port):
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return any(row[1].endswith(f":{port:04X}") and row[3] == "01" and int(row[4].partition(":")[2], 16) for row in rows)
+
+
+def test_letters_that_wait_for_a_silent_bucket_delay_no_pds_read(clusters, minio):  # noqa: F811
+    site = clusters.serving(nodes=1)
+    node, patient = site.nodes[0], people.patient()
+    server = fhir.Server(node.fhir)
+    give_bucket(site, minio, "live")
+    expect(201, server.put(f"Patient/{patient['id']}", patient))
+    expect(201, served(lambda: server.put("DocumentReference/first", letter("first", content(MIB)))))
+    bodies = [json.dumps(letter(f"l{number}", content(8 * MIB, number))).encode() for number in range(8)]
+    with ExitStack() as stack:
+        os.kill(minio.process.pid, signal.SIGSTOP)
+        try:
+            letters = [begin(stack, node, "POST", "DocumentReference", body) for body in bodies]
+            eventually("a letter waits for the bucket", lambda: has_unread_request(minio.port))
+            for _ in range(20):
+                PDS(node).read(patient["id"]).ok()
+            assert answered(letters) == []
+        finally:
+            os.kill(minio.process.pid, signal.SIGCONT)
+        assert [each.getresponse().status for each in letters] == [201] * 8
+
+
+def test_one_patients_search_passes_64_costly_ones(clusters):
+    node = clusters.serving(nodes=1).nodes[0]
+    entries = [{"request": {"method": "POST", "url": "Observation"}, "resource": {
+        "resourceType": "Observation", "status": "final", "code": {"text": "x"}, "valueString": "aaaaaaaaab" * 10 + str(number),
+        "subject": {"reference": f"Patient/p{number % 4}"}}} for number in range(500)]
+    other = fhir.Server(node.fhir, source="127.0.0.2")
+    expect(200, other.post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries}, Prefer="return=minimal"))
+    reindexing.wait_complete(other, 120)
+    with ExitStack() as stack:
+        costly = [begin(stack, node, "GET", f"Observation?{TEXTS}") for _ in range(64)]
+        # The first is a short read. The second is long too, but has another caller.
+        assert len(expect(200, other.get("Observation?patient=p1&_count=5"))["entry"]) == 5
+        assert expect(200, other.get(f"Observation?patient=p1&{TEXTS},b497"))["total"] == 1
+        earlier = [each.getresponse() for each in answered(costly)]
+        assert sum(response.status == 200 for response in earlier) < 32
+        for response in earlier:
+            if response.status != 200:
+                assert (response.status, response.headers["Retry-After"]) == (503, "1")
+                assert b"overloaded" in response.read()
