@@ -17,10 +17,11 @@ from typing import Any
 import fuzz_documents
 import fuzz_fhir
 import fuzz_recovery
+import fuzz_requests
 import fuzz_yaml
 
 ROOT = Path(__file__).resolve().parents[2]
-INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288, "documents": 8192}
+INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288, "documents": 8192, "requests": 2048}
 SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/Unit/RPCTests/Fuzzing", "Tests/Fuzz")
 
 
@@ -66,7 +67,7 @@ def build(debug: Path, fuzzer: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="Cluster/run fuzz", description=__doc__)
     parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
-    parser.add_argument("--target", choices=("http2", "fhir", "documents", "recovery", "yaml"), default="http2",
+    parser.add_argument("--target", choices=("http2", "fhir", "documents", "requests", "recovery", "yaml"), default="http2",
                         help="what to fuzz")
     parser.add_argument("--minutes", type=float, default=10, help="run time; 0 only builds")
     parser.add_argument("--dir", type=Path, default=ROOT / ".build" / "fuzz",
@@ -90,6 +91,9 @@ def main() -> int:
         elif options.target == "documents":
             fuzz_fhir.write_seeds(folder / "corpus", fuzz_documents.SEEDS)
             fuzz_fhir.build(options.bin, fuzzer, fuzz_documents.INSTRUMENTED, fuzz_documents.HARNESS, "spinectl")
+        elif options.target == "requests":
+            fuzz_fhir.write_seeds(folder / "corpus", fuzz_requests.SEEDS)
+            fuzz_fhir.build(options.bin, fuzzer, fuzz_requests.INSTRUMENTED, fuzz_requests.HARNESS)
         elif options.target == "recovery":
             fuzz_recovery.write_seeds(folder / "corpus")
             fuzz_fhir.build(options.bin, fuzzer, fuzz_recovery.INSTRUMENTED, fuzz_recovery.HARNESS, "spinectl")

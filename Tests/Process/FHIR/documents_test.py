@@ -195,11 +195,13 @@ def test_a_read_is_whole_and_a_page_has_links(site, route):
             assert (linked["_data"], inline["data"], own["url"]) == (marker(large), encoded(small), "https://example.org/own")
             got = server.get(linked["url"])
             assert (got.body, got.headers["content-type"], got.headers["x-content-type-options"]) == (large, PDF, "nosniff")
-    with check("a resource from a page can be written back, but not elsewhere"):
-        for name in ("l", "copy"):
-            response = server.put(f"DocumentReference/{name}", listed | {"id": name})
-            assert response.status == (200 if name == "l" else 422), response
-        assert MARKER in diagnostics(422, server.post("DocumentReference", listed))
+    with check("a resource from a page can be written back, or copied"):
+        expect(200, server.put("DocumentReference/l", listed))
+        expect(201, server.put("DocumentReference/copy", listed | {"id": "copy"}))
+        assert read(server, "DocumentReference/copy") == sent | {"id": "copy"}
+        expect(200, server.post("DocumentReference/copy/$expunge", None))
+        bare = {"contentType": PDF, "_data": marker(large)}
+        assert MARKER in diagnostics(422, server.post("DocumentReference", listed | {"content": [{"attachment": bare}]}))
         assert server.get(own["extension"][0]["valueUrl"]).body == large
         assert read(server, "DocumentReference/l") == sent
     with check("a patch keeps, replaces, moves and removes content"):
@@ -485,6 +487,7 @@ def test_an_export_has_the_content_and_can_be_imported(site, spinectl, folder):
                 {"key": "a", "severity": "error", "human": "filled", "expression": "data.length() > 0"}]}]}}))
         outcome = served(lambda: source.get("Binary/vast/$validate?profile=urn:filled"))
         assert b"could not be checked" in outcome.body and b"is not met" not in outcome.body
+        assert json.loads(outcome.body)["issue"][0]["severity"] == "error"
         assert source.request("DELETE", "Binary/vast").status == 204
     expect(201, source.put("DocumentReference/out", letter("out", content(9 * KIB))))
     round_trip(spinectl, folder, url(node, PARTITIONED), url(node, FAR), "Binary,DocumentReference")

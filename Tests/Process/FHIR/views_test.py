@@ -397,3 +397,27 @@ def test_a_view_warns_of_doubtful_records(clusters: Any, base: str) -> None:
         refused = run(server, hiding)
         assert refused.status == 422 and b"Observation/o may be out of date" in refused.body and b"urn:spine:recovery" in refused.body
     assert rows(run(server, view("Observation", where=[{"path": "meta.tag.where(system = 'urn:spine:recovery').empty()"}]))) == []
+
+
+@pytest.mark.parametrize("base", BASES)
+def test_spinectl_lists_the_removals_that_keep_a_table_right(clusters: Any, spinectl: Spinectl, folder: Path, base: str) -> None:
+    def flag(name: str, patient: str, status: str = "active") -> JSON:
+        return {"resourceType": "Flag", "id": name, "status": status, "code": {"text": name}, "subject": {"reference": f"Patient/{patient}"}}
+
+    address, definition = clusters.serving(nodes=1).use_base(base).nodes[0].fhir, folder / "flags.json"
+    server, command = Server(address), ("fhir", "view", definition, "--url", address, "--patient", "a")
+    definition.write_text(json.dumps(view("Flag", columns(id="getResourceKey()", text="code.text"), where=[{"path": "status = 'active'"}])))
+    store(server, *({"resourceType": "Patient", "id": name} for name in "ab"),
+          *(flag(name, "a") for name in ("kept", "changed", "refiled", "ended", "deleted")), flag("foreign", "b"))
+    first = spinectl.ok(*command)
+    since = first.stderr.split()[-1]
+    store(server, flag("changed", "a") | {"code": {"text": "new"}}, flag("refiled", "b"), flag("ended", "a", "inactive"), flag("foreign", "b", "inactive"))
+    assert server.request("DELETE", "Flag/deleted").status in (200, 204)
+
+    header, *changes = spinectl.ok(*command, "--since", since, "--removals").stdout.split()
+    assert header == "id,text,_removed"
+    assert sorted(changes) == [",,changed", ",,deleted", ",,ended", ",,refiled", "changed,new,"]
+    table = [row for row in first.stdout.split() if f",,{row.split(',')[0]}" not in changes] + [row[:-1] for row in changes if row[0] != ","]
+    assert sorted(table) == sorted(spinectl.ok(*command).stdout.split())
+    assert spinectl.ok(*command, "--since", since).stdout.split() == ["id,text", "changed,new"]
+    spinectl.fails(*command, "--removals", saying="_since")

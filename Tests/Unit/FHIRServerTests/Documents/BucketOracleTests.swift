@@ -20,13 +20,14 @@ import Testing
         }
         #expect(found.count == expected.count && bucket.count > 10)
         // Each kind of request has succeeded.
-        for kinds in [0..<4, 4..<6, 6..<10, 10..<12, 12..<14, 15..<16, 17..<18] {
+        for kinds in [0..<4, 4..<6, 6..<10, 10..<12, 12..<14, 15..<16, 17..<18, 19..<21] {
             let statuses: [Substring] = zip(found, found.dropFirst()).filter { step, _ in
                 kinds.contains { step.contains(", of kind \($0),") }
             }.map { $1.prefix(3) }
             #expect(statuses.contains("200"), "\(kinds): \(statuses)")
         }
         #expect(found.contains { $0.hasPrefix("422") })
+        #expect(found.contains { $0.hasPrefix("422") && $0.contains("would remove the content") })
     }
 
     @Test func theStoryNoticesLostContent() async throws {
@@ -38,7 +39,7 @@ import Testing
     }
 
     private func transcript(
-        _ seed: UInt64, _ bucket: TestBucket?, _ partitions: Int?, steps: Int = 150,
+        _ seed: UInt64, _ bucket: TestBucket?, _ partitions: Int?, steps: Int = 200,
         breaksLinks: Bool = false
     ) async throws -> [String] {
         let lines = Mutex<[String]>([])
@@ -86,7 +87,7 @@ struct DocumentStory {
 
     mutating func step(_ number: Int) async throws {
         let name: String = Self.names[number < 4 ? number : .random(in: 0..<4, using: &random)]
-        let kind: Int = number < 4 ? 0 : .random(in: 0..<20, using: &random)
+        let kind: Int = number < 4 ? 0 : .random(in: 0..<23, using: &random)
         lines.append("step \(number), of kind \(kind), on \(name)")
         switch kind {
         case 0..<4: try await write("PUT", name, fresh(name))
@@ -99,6 +100,8 @@ struct DocumentStory {
         case 16: try await search()
         case 17: try await operations(name, number)
         case 18: try await validateHeld(name)
+        case 19..<21: try await copy(to: name)
+        case 21: try await empty()
         default:
             if pick(true, false) { return try await note(fhir.delete(name)) }
             for (store, _) in fhir.replicas {
@@ -154,9 +157,6 @@ struct DocumentStory {
         let (drops, form) = (pick(true, true, true, false), pick(0, 1, 2, 3))
         let (edit, other) = (pick(0, 0, 0, 1, 2, 3, 4), content())
         guard let sent = held[name] else { return }
-        // With a bucket, an empty Binary may not replace one that has content.
-        let hasContent: Bool = sent["data"] != nil || sent["_data"] != nil
-        guard name.hasPrefix("Doc") || hasContent else { return }
         var isFirst = true
         let changed: JSONValue = (drops ? sent.withoutPrimitiveExtensions : sent).changingObjects {
             for key in ["url", "valueUrl"] {
@@ -178,6 +178,27 @@ struct DocumentStory {
             if edit == 4 { $0["contentType"] = "text/csv" }
         }
         try await write("PUT", name, String(decoding: changed.serialized(), as: UTF8.self))
+    }
+
+    /// Writes another resource from what a page has given.
+    private mutating func copy(to name: String) async throws {
+        let isBinary: Bool = name.hasPrefix("Binary")
+        let source: String = isBinary ? name : "DocumentReference/\(pick("a", "b", "c"))"
+        if pick(true, true, false) { try await page(source) }
+        let (target, drops) = (isBinary ? "Binary/e" : name, pick(true, false))
+        guard let sent = held[source],
+            var copy = (drops ? sent.withoutPrimitiveExtensions : sent).object
+        else { return }
+        copy["id"] = .string(String(target.suffix(1)))
+        try await write(
+            "PUT", target, String(decoding: JSONValue.object(copy).serialized(), as: UTF8.self))
+        try await note(fhir.get(target), isWhole: true)
+    }
+
+    private mutating func empty() async throws {
+        try await write("PUT", "Binary/d", "{'resourceType':'Binary','id':'d','contentType':'a/b'}")
+        try await note(fhir.send(.put, "Binary/d", ["Content-Type": "text/plain"], bytes: []))
+        try await note(fhir.get("Binary/d"), isWhole: true)
     }
 
     private mutating func jsonPatch(_ name: String) -> String {

@@ -36,7 +36,7 @@ import Testing
         "PATCH \(path) [{'op':'add','path':'/description','value':'\(value)'}]"
     }
 
-    @Test(arguments: [nil, 3]) func aLinkGivesOnlyOwnContentThatTheWriterMayRead(partitions: Int?)
+    @Test(arguments: [nil, 3]) func aLinkGivesOnlyContentThatTheWriterMayRead(partitions: Int?)
         async throws
     {
         try await withBucket(TestBucket(), partitions: partitions) { fhir, _ in
@@ -46,7 +46,11 @@ import Testing
                 for scopes in ["system/*.u", "system/*.u system/*.rs?status=superseded"] {
                     #expect(try await fhir.with(scopes).put(path, sent).status == 422)
                 }
-                #expect(try await fhir.post("DocumentReference", sent).status == 422)
+                for scopes in ["system/*.c", "system/*.c system/*.rs?status=superseded"] {
+                    #expect(
+                        try await fhir.with(scopes).post("DocumentReference", sent).status == 422)
+                }
+                #expect(try await fhir.post("DocumentReference", sent).status == 201)
                 #expect(try await fhir.with("system/*.us").put(path, sent).status == 200)
                 let checked = try await fhir.with("system/*.cruds?status=superseded").post(
                     "DocumentReference/$validate",
@@ -63,6 +67,28 @@ import Testing
             }
             #expect(try await fhir.put(path, old).issue.diagnostics?.contains("$content") == true)
             #expect(try await stored(fhir)?["data"]?.string == other.data)
+        }
+    }
+
+    @Test func aCopyOutlivesItsSourceAndAnEditCopiesNothing() async throws {
+        let bucket = TestBucket()
+        try await withBucket(bucket) { fhir, _ in
+            try await fhir.expect(
+                "201 PUT DocumentReference/k \(letterText("k", [scan.attachment()]))")
+            let page = try await fhir.get("DocumentReference?_id=k").entries.first?["resource"]
+            let link = try #require(page?["content"]?.array?.first?["attachment"]?["url"]?.string)
+            let letter: String = letterText(
+                "l", ["{'attachment':{'contentType':'a/b','url':'\(link)'}}"])
+            try plant(letter, fhir)
+            try await fhir.expect("200 \(touch())")
+            #expect(try await stored(fhir) == ["contentType": "a/b", "url": .string(link)])
+
+            try await fhir.expect("204 DELETE \(path)\n201 PUT \(path) \(letter)")
+            #expect(bucket.count == 2)
+            fhir.service.expungeInPlace()
+            try await fhir.with("system/*.cruds spine/expunge").expect(
+                "200 POST DocumentReference/k/$expunge")
+            #expect(try await stored(fhir) == ["contentType": "a/b", "data": .string(scan.data)])
         }
     }
 
@@ -180,16 +206,109 @@ import Testing
         }
     }
 
-    @Test func aBinaryWithoutItsLinkIsNotEmptied() async throws {
+    @Test(arguments: [false, true]) func aBinaryIsNotEmptiedByAnUpdate(hasBucket: Bool) async throws
+    {
         let binary = "{'resourceType':'Binary','id':'b','contentType':'text/plain'"
-        try await withBucket(TestBucket()) { fhir, _ in
+        let migrated =
+            "'meta':{'versionId':'0','extension':[{'url':'urn:spine:migration','valueString':'x'}]}"
+        try await withBucket(hasBucket ? TestBucket() : nil) { fhir, _ in
             try await fhir.expect(
                 """
                 201 PUT Binary/b \(binary),'data':'\(scan.data)'}
                 422 PUT Binary/b \(binary)}
                 200 PATCH Binary/b [{'op':'remove','path':'/data'}]
                 200 PUT Binary/b \(binary),'language':'en'}
+                200 PUT Binary/b \(binary),'data':'\(scan.data)'}
+                200 PUT Binary/b \(binary),\(migrated)}
                 """)
+        }
+    }
+
+    private func binaryProfile(_ id: String, _ element: String) -> String {
+        "StructureDefinition/\(id) 'url':'urn:\(id)','name':'P','status':'active','kind':'resource','abstract':false,"
+            + "'type':'Binary','derivation':'constraint',"
+            + "'baseDefinition':'http://hl7.org/fhir/StructureDefinition/Binary','differential':{'element':[{\(element)}]}"
+    }
+
+    private func binaryProfile(_ id: String, rule: String) -> String {
+        binaryProfile(
+            id,
+            "'path':'Binary','constraint':[{'key':'a','severity':'error','human':'h','expression':'\(rule)'}]"
+        )
+    }
+
+    @Test(arguments: [false, true]) func noBinaryEvadesARuleOnItsContent(hasBucket: Bool)
+        async throws
+    {
+        try await withBucket(hasBucket ? TestBucket() : nil) { fhir, _ in
+            try await fhir.store(binaryProfile("short", rule: "data.length() < 500"))
+            try await fhir.store(binaryProfile("max", "'path':'Binary.data','maxLength':500"))
+            try await fhir.store(binaryProfile("any", rule: "data.exists()"))
+            let start = "PUT Binary/b {'resourceType':'Binary','id':'b','contentType':'a/b'"
+            for name in ["short", "max"] {
+                let claim = "\(start),'meta':{'profile':['urn:\(name)']}"
+                #expect(try await fhir.run("\(claim),'data':'\(scan.data)'}").status < 300)
+                try await fhir.expect("422 \(claim),'data':'\(TestContent(600).data)'}")
+            }
+            let absent = try await fhir.run(
+                start.replacing("PUT Binary/b", with: "POST Binary")
+                    + ",'meta':{'profile':['urn:short']},'_data':{'extension':[{'url':'urn:why','valueCode':'x'}]}}"
+            )
+            #expect(absent.status == 422 && absent.says("is not met"))
+
+            let upload = try await fhir.send(
+                .put, "Binary/vast", ["Content-Type": "a/b", "Prefer": "return=minimal"],
+                bytes: TestContent(DocumentText.wholeBytesMax + 1).bytes)
+            #expect(upload.status == (hasBucket ? 201 : 413))
+            guard hasBucket else { return }
+            func patch(_ path: String, _ value: String) -> String {
+                "PATCH Binary/vast [{'op':'add','path':'\(path)','value':\(value)}]"
+            }
+            for name in ["short", "max"] {
+                let reply = try await fhir.run(patch("/meta/profile", "['urn:\(name)']"))
+                #expect(reply.status == 422 && reply.says("16 MiB"), "\(reply.issue)")
+            }
+            try await fhir.expect("200 " + patch("/meta/profile", "['urn:any']"))
+            try await fhir.store(binaryProfile("any", rule: "data.length() > 0"))
+            try await fhir.expect(
+                """
+                422 \(patch("/language", "'en'"))
+                200 \(patch("/meta/security", "[{'code':'R'}]"))
+                """)
+        }
+    }
+
+    @Test(arguments: [false, true]) func aDateResumesOnlyTheOneVersionOfItsSecond(hasBucket: Bool)
+        async throws
+    {
+        let second = Mutex<UInt64>(1)
+        try await TestRecordService.$commonTick.withValue({ second.withLock { $0 } }) {
+            try await withBucket(hasBucket ? TestBucket() : nil) { fhir, _ in
+                /// The statuses of a range by the new version's date, and by its ETag.
+                func resumed(after content: TestContent) async throws -> [Int] {
+                    let written = try await fhir.send(
+                        .put, "Binary/b", ["Content-Type": "a/b"], bytes: content.bytes)
+                    var statuses: [Int] = []
+                    for validator in [written.headers[.lastModified], written.etag] {
+                        let headers: HTTPFields = [
+                            .authorization: fhir.authorization ?? "", .accept: "a/b",
+                            .range: "bytes=9-", .ifRange: validator ?? "",
+                        ]
+                        let response = try await fhir.client.executeRequest(
+                            uri: "/fhir/Binary/b", method: .get, headers: headers, body: nil)
+                        statuses.append(response.status.code)
+                    }
+                    return statuses
+                }
+                #expect(try await resumed(after: scan) == [206, 206])
+                #expect(try await resumed(after: other) == [200, 206])
+                second.withLock { $0 += 1 }
+                #expect(try await resumed(after: scan) == [206, 206])
+                second.withLock { $0 += 1 }
+                #expect(try await resumed(after: other) == [206, 206])
+                try await fhir.expect("204 DELETE Binary/b")
+                #expect(try await resumed(after: scan) == [200, 206])
+            }
         }
     }
 
@@ -232,7 +351,7 @@ import Testing
         }
     }
 
-    @Test(arguments: 0..<2 as Range<UInt64>) func aChangedFieldOrLinkNeverGivesMore(seed: UInt64)
+    @Test(arguments: 0..<2 as Range<UInt64>) func aChangedLinkNeverGivesMore(seed: UInt64)
         throws
     {
         var random = SeededGenerator(seed: seed)
@@ -247,13 +366,9 @@ import Testing
             }
             return String(String.UnicodeScalarView(scalars))
         }
-        let (hex, encoded) = (Hex.encode(scan.sha256), Data(scan.sha256).base64EncodedString())
+        let hex: String = Hex.encode(scan.sha256)
         var accepted = 0
         for _ in 0..<2_000 {
-            let field: String = changed("sha-256=:\(encoded):;p=1")
-            for claim in (try? BodyDigests.claims(field, of: "F")) ?? [] {
-                #expect(claim.algorithm == .sha256 && claim.digest.count <= 36, "\(field)")
-            }
             let text: String = changed(
                 "http://h/fhir/Media/m/_history/1/$content?a=b&sha256=\(hex)")
             guard let link = ContentLink(text) else { continue }
