@@ -230,7 +230,9 @@ extension ChainManifest {
                 keyspace.packs.reduce(0, { $0 + UInt64($1.rowCount) }) == keyspace.rowCount
             else { return "the packs of keyspace \(keyspace.name) are invalid" }
             guard let documents = keyspace.documents else { continue }
-            guard formatVersion >= 5, keyspace.rowCount > 0, documents.isValid else {
+            guard formatVersion >= (documents.sharedLists == nil ? 5 : 6), keyspace.rowCount > 0,
+                documents.isValid
+            else {
                 return "the documents of keyspace \(keyspace.name) are invalid"
             }
         }

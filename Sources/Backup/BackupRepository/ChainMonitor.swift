@@ -12,6 +12,8 @@ package struct ChainMonitor: Sendable {
     private static let hashedPacksMax = 16
     private static let hashedBytesTarget = 4 << 20
     private static let requestsInFlightMax = 16
+    /// Of each list of documents that is hashed: how many copies are looked up.
+    private static let documentsMax = 8
 
     /// The point that the schedule believes to be its last.
     package struct Point: Sendable {
@@ -140,7 +142,17 @@ package struct ChainMonitor: Sendable {
                 var bytes = 0
                 for pack in Self.next(Self.hashedPacksMax, of: packs, from: cursor.hash)
                 where bytes < Self.hashedBytesTarget {
-                    bytes += try await pack.fetch(from: store).count
+                    if pack.isClear == true {
+                        for object in try await pack.documents(in: store).shuffled().prefix(
+                            Self.documentsMax)
+                        {
+                            _ = try await DocumentCopies(in: store).find(
+                                object, readsContent: false)
+                        }
+                    } else {
+                        _ = try await pack.fetch(from: store)
+                    }
+                    bytes += pack.bytes
                     cursor.hash = (cursor.hash + 1) % packs.count
                 }
                 cursors[kind] = cursor

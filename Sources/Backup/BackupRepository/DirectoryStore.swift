@@ -25,7 +25,9 @@ package struct DirectoryStore: ObjectStore {
             let names = try ArchiveDirectory.create(at: path).names()
             guard
                 names.contains("manifests")
-                    || names.allSatisfy({ $0 == "packs" || StrayFiles.isHarmless($0) })
+                    || names.allSatisfy({
+                        $0 == "packs" || $0 == "documents" || StrayFiles.isHarmless($0)
+                    })
             else {
                 throw ObjectStoreError(
                     "\(path) is not a backup repository and is not empty; use a new or empty directory"
@@ -56,7 +58,7 @@ package struct DirectoryStore: ObjectStore {
     }
 
     private static func split(_ key: String) -> (folder: String, name: String) {
-        let folder = key.prefix { $0 != "/" }
+        let folder = key[..<(key.lastIndex(of: "/") ?? key.endIndex)]
         return (String(folder), String(key.dropFirst(folder.count + 1)))
     }
 
@@ -77,10 +79,15 @@ package struct DirectoryStore: ObjectStore {
         }
     }
 
+    private func create(folder: String) throws -> ArchiveDirectory {
+        if folder.contains("/") { _ = try create(folder: Self.split(folder).folder) }
+        return try ArchiveDirectory.create(at: "\(path)/\(folder)")
+    }
+
     package func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) async throws -> Bool {
         let (folder, name) = Self.split(key)
         return try await files {
-            let directory = try open(folder) ?? ArchiveDirectory.create(at: "\(path)/\(folder)")
+            let directory = try open(folder) ?? create(folder: folder)
             do throws(ArchiveError) {
                 try directory.create(
                     object: name, bytes,
@@ -103,6 +110,12 @@ package struct DirectoryStore: ObjectStore {
             try directory.names {
                 $0.hasPrefix(start) && $0 > first && !$0.hasPrefix(".partial-")
             }
+        }
+        guard prefix != DocumentCopies.prefix else {
+            for name in names where name.count == 3 && name.allSatisfy(\.isHexDigit) {
+                try await list(prefix: "\(prefix)\(name)/", after: nil, body)
+            }
+            return
         }
         for offset in stride(from: 0, to: names.count, by: 1_000) {
             let page = try await files {

@@ -184,7 +184,8 @@ package struct ManifestBuilder: Sendable {
             for index in unchanged { keyspaces[index].lastWrite = latest }
         }
         return ChainManifest(
-            formatVersion: needsLevelSix ? 6 : 5,
+            formatVersion: needsLevelSix || keyspaces.contains { $0.documents?.sharedLists != nil }
+                ? 6 : 5,
             kind: kind, origin: origin, base: base, clusterId: "\(cluster)", created: now,
             covered: covered ?? keyspaces.map(\.lastWrite).max() ?? now, keepUntil: keepUntil,
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,

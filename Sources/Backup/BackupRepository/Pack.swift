@@ -15,8 +15,15 @@ package struct Pack: Codable, Hashable, Sendable {
     package var bytes: Int
     package var uncompressedBytes: Int
     package var rowCount: Int
+    /// True for a list of shared documents, which is neither compressed nor sealed, since pruning has no identity.
+    package var isClear: Bool?
 
-    package var key: String { "\(Self.prefix)\(sha256).age" }
+    package var key: String { "\(Self.prefix)\(sha256).\(isClear == true ? "list" : "age")" }
+
+    /// Given that it starts with `prefix`.
+    package static func isKey(_ key: String) -> Bool {
+        key.hasSuffix(".age") || key.hasSuffix(".list")
+    }
 
     var isValid: Bool {
         SHA256Digest(hex: sha256) != nil && 1...ArchiveLimits.packFileBytesMax ~= bytes

@@ -12,6 +12,8 @@ package struct ObjectVersion: Hashable, Sendable {
     package var isDeleteMarker: Bool
     /// S3 dates and orders a multipart upload by its start, so its contents may be much newer than `stored`.
     package var isMultipart: Bool
+    /// Its storage class may keep it from being read. `ObjectStore.size` tells.
+    package var mayBeArchived = false
 
     package init(
         key: String, id: String?, stored: UTCTime, bytes: Int, isDeleteMarker: Bool,
@@ -98,6 +100,10 @@ package protocol ObjectStore: Sendable, CustomStringConvertible {
 
     func supportsLocks() async throws -> Bool
     func lock(of version: ObjectVersion) async throws -> ObjectLock?
+    /// Never shortens a lock.
+    ///
+    /// - Returns: false if the version is gone, or its lock has another mode and so cannot become this one.
+    func extendLock(of version: ObjectVersion, to lock: ObjectLock) async throws -> Bool
     /// - Returns: nil if the caller is not permitted to know.
     func hasLegalHold(_ version: ObjectVersion) async throws -> Bool?
 
@@ -112,6 +118,11 @@ private struct ListingEnded: Error {}
 
 extension ObjectStore {
     package func retrying(_ policy: RetryPolicy) -> any ObjectStore { self }
+
+    /// For a store without locks.
+    package func extendLock(of version: ObjectVersion, to lock: ObjectLock) async throws -> Bool {
+        true
+    }
 
     /// Like `list`, but ends once `body` returns false.
     package func list(

@@ -8,6 +8,8 @@ import XMLReading
 
 /// The objects under one prefix of an S3 bucket.
 package struct S3Store: ObjectStore {
+    private static let archiveClasses: [String?] = ["GLACIER", "DEEP_ARCHIVE"]
+
     private let location: S3Location
     private var client: S3Client
     private let pageSize: Int
@@ -113,13 +115,17 @@ package struct S3Store: ObjectStore {
             let stored = entry.text(of: "LastModified").flatMap({ try? UTCTime(parsing: $0) }),
             let bytes = Int(entry.text(of: "Size") ?? "0"), 0...1 << 46 ~= bytes
         else { return nil }
-        return ObjectVersion(
+        var version = ObjectVersion(
             key: String(decoding: key.utf8.dropFirst(location.prefix.utf8.count), as: UTF8.self),
             id: entry.text(of: "VersionId").flatMap { $0.isEmpty ? nil : $0 }, stored: stored,
             bytes: bytes,
             isDeleteMarker: entry.name.local == "DeleteMarker",
             // The ETag of a multipart upload ends with a hyphen and the number of its parts.
             isMultipart: entry.text(of: "ETag")?.contains("-") == true)
+        let storage: String? = entry.text(of: "StorageClass")
+        version.mayBeArchived =
+            Self.archiveClasses.contains(storage) || storage == "INTELLIGENT_TIERING"
+        return version
     }
 
     package func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent {
@@ -141,7 +147,7 @@ package struct S3Store: ObjectStore {
         if response.status == 200 {
             // HEAD succeeds for an archived object.
             let isArchived: Bool =
-                ["GLACIER", "DEEP_ARCHIVE"].contains(
+                Self.archiveClasses.contains(
                     response.headers.first(name: "x-amz-storage-class"))
                 || response.headers.contains(name: "x-amz-archive-status")
             return isArchived ? nil : response.contentLength
@@ -181,6 +187,35 @@ package struct S3Store: ObjectStore {
             )
         else { return nil }
         return ObjectLock(mode: mode, until: until)
+    }
+
+    /// PutObjectRetention. Without the header that bypasses governance, S3 refuses an earlier time in either mode.
+    package func extendLock(of version: ObjectVersion, to lock: ObjectLock) async throws -> Bool {
+        let body = Bytes(
+            ("<Retention xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Mode>\(lock.mode.rawValue.uppercased())</Mode>"
+                + "<RetainUntilDate>\(lock.until.adding(seconds: 1).wholeSeconds)</RetainUntilDate></Retention>")
+                .utf8)
+        var request = S3Client.Request(
+            method: .PUT, key: location.prefix + version.key, query: ["retention": ""], body: body)
+        request.query["versionId"] = version.id
+        request.headers["x-amz-checksum-sha256"] = Data(try Crypto.sha256(body))
+            .base64EncodedString()
+        // AWS takes either checksum, and MinIO only this one.
+        request.headers["content-md5"] = Crypto.md5(body).map { Data($0).base64EncodedString() }
+        let response = try await client.send(request)
+        if response.status == 200 { return true }
+        if response.status == 404, AWSError(response).code != "NoSuchBucket" { return false }
+        // A longer lock and a missing permission both give AccessDenied.
+        let present: ObjectLock?
+        do { present = try await self.lock(of: version) } catch let error as ObjectStoreError {
+            throw ObjectStoreError(
+                "\(client.refusal(request, response)); reading the lock, which needs s3:GetObjectRetention, failed too: \(error)"
+            )
+        }
+        guard let present, present.until >= lock.until || present.mode != lock.mode else {
+            throw client.refusal(request, response)
+        }
+        return present.until >= lock.until && [lock.mode, .compliance].contains(present.mode)
     }
 
     package func hasLegalHold(_ version: ObjectVersion) async throws -> Bool? {

@@ -42,6 +42,16 @@ package enum Crypto {
         return digest
     }
 
+    /// Only for protocols that demand it as a checksum. nil if OpenSSL's configuration forbids it.
+    package static func md5(_ content: Bytes) -> Bytes? {
+        var digest = Bytes(repeating: 0, count: 16)
+        guard EVP_Digest(content, content.count, &digest, nil, EVP_md5(), nil) == 1 else {
+            ERR_clear_error()
+            return nil
+        }
+        return digest
+    }
+
     package static func hmacSHA256(key: Bytes, _ message: Bytes) throws(CryptoError) -> Bytes {
         var code = Bytes(repeating: 0, count: 32)
         guard HMAC(EVP_sha256(), key, Int32(key.count), message, message.count, &code, nil) != nil

@@ -9,7 +9,8 @@ extension Drill {
     func checkDocuments(_ plan: RestorePlan, _ chain: Chain) async throws {
         let entries: [Chain.Entry] = plan.manifestsToRestore.filter { $0.documents > 0 }
         guard !entries.isEmpty else { return }
-        var problems: [BackupProblem] = []
+        var census = try await DocumentCensus(of: entries, in: chain, workspace)
+        var problems: [BackupProblem] = try await census.verify(readsContent: true).problems
         for entry in entries {
             for archived in try await chain.manifest(of: entry).keyspaces.compactMap(\.documents) {
                 var packed = PackedDocuments(

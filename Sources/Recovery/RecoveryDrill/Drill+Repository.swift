@@ -70,7 +70,7 @@ extension Drill {
     /// decryption must reject it.
     func checkDamagedCopy(_ plan: RestorePlan, _ chain: Chain) async throws {
         guard let entry = ([plan.point] + plan.segments).first(where: { $0.rowCount > 0 }),
-            let pack = try await chain.manifest(of: entry).packs.randomElement()
+            let pack = try await chain.manifest(of: entry).rowPacks.randomElement()
         else {
             return record(
                 "Damaged copy", .warn, principle: 3,

@@ -45,7 +45,7 @@ package struct ClusterSettings: Hashable, Sendable {
             case .epsReinstated, .documentBucket, .documentFolder: ""
             case .documentThreshold: "256KiB"
             case .documentSizeMax: "4GiB"
-            case .documentTotalMax: "\(ClusterSettings.backedUpDocumentBytesMax >> 40)TiB"
+            case .documentTotalMax: "1024TiB"
             case .epsRetention, .receiptRetention: "forever"
             case .epsSignatureAlgorithm: "RS256"
             case .epsUncollected: "7d"
@@ -80,9 +80,6 @@ package struct ClusterSettings: Hashable, Sendable {
                 "cannot refuse over-supply or foreign-cancellation: a supply and a cancellation are always recorded"
             case (.epsUncollected, 29...):
                 "is over 28 days, so a patient can go without a medicine for a month before the prescriber is notified"
-            case (.documentTotalMax, _)
-            where ClusterSettings.bytes(value) ?? 0 > ClusterSettings.backedUpDocumentBytesMax:
-                "is over \(defaultValue), and full recovery points fail once their manifest cannot list all documents"
             default: nil
             }
         }
@@ -91,8 +88,6 @@ package struct ClusterSettings: Hashable, Sendable {
         package var key: Bytes { ClusterSettings.prefix + rawValue.utf8 }
     }
 
-    /// The packs of so many documents leave a quarter of a full point's manifest for rows, and for uploads between two checks.
-    package static let backedUpDocumentBytesMax = 4 << 40
     /// A new cluster stores it. Records of a cluster or backup that states no zone were written under UTC.
     package static let newTimeZone = "Europe/London"
     /// Present if the cluster began empty, and so may take `newTimeZone`.

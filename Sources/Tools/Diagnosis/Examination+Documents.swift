@@ -34,7 +34,7 @@ extension Examination {
                 isFull ? .critical : .warning, nil,
                 "the documents take \(Words.size(documents.bytes)), and new ones \(isFull ? "are" : "will be") refused from \(Words.size(documents.bytesMax))",
                 action:
-                    "Expunge documents or store new ones in another cluster, and run `spinectl documents check --quick`. The setting document-total-max can be raised, but above its default a full recovery point may fail.",
+                    "Raise the setting document-total-max, or expunge documents and run `spinectl documents check --quick`. Before cluster level 6, finish the upgrade first, since a full recovery point may fail above 4 TiB.",
                 .documents)
         }
         if let failure = documents.failure {

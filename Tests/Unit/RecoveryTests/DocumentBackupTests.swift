@@ -79,9 +79,10 @@ extension Archive {
         var export = try shard.store.makeReader().exportRows()
         while !export.isAtEnd {
             try packer.note(try export.nextRows(maxBytes: 500))
-            if export.count % 3 == 0 { try await packer.copy(from: bucket) }
+            if export.count % 3 == 0 { try await packer.copy(from: bucket, as: .packed) }
         }
-        draft.keyspaces[0].documents = try await packer.finish(from: bucket)
+        try await packer.copy(from: bucket, as: .packed)
+        draft.keyspaces[0].documents = try await packer.finish()
         try await append(draft)
         return packer.lost
     }
@@ -173,7 +174,7 @@ extension Archive {
         try await archive.point(with: documents.bucket)
         var pack: Pack = try #require(try await archive.packs(of: 1).last)
         (pack.bytes, pack.uncompressedBytes) = (Pack.bytesTarget, Pack.bytesTarget)
-        let total = try #require(ClusterSettings.bytes(ClusterSettings()[.documentTotalMax]))
+        let total: Int = 4 << 40
         // A pack is closed when the next part does not fit.
         let packs: Int = total / (Pack.bytesTarget - DocumentObject.partBytes)
         let entryBytes: Int = try JSONEncoder().encode(pack).count + 1

@@ -102,6 +102,7 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
     case 5:
         try? restoreIndexPack(bytes)
         _ = (try? DocumentUse.all(inRows: bytes[...]), try? ArchivedDocuments.entries(in: bytes))
+        _ = try? ArchivedDocuments.objects(in: bytes)
         if let page = try? DocumentPage(decoding: bytes),
             (try? DocumentPage(decoding: page.encoded)) != page
         {

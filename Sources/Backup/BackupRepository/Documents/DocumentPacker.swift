@@ -4,10 +4,30 @@ import Primitives
 import RecordModel
 import Threading
 
-/// Copies the documents that one group's rows need from the bucket into the repository: `note`…, then `finish`.
+/// Copies the documents that one group's rows need from the bucket into the repository: `note`… and `copy`, any
+/// number of times, then `finish`.
 ///
 /// A missing or altered object is listed as lost. Otherwise one such object would stop the backups of every record.
 package struct DocumentPacker: Sendable {
+    package enum Form: Sendable {
+        /// Each part has its documents in packs of its own, which release 0.5.0 can read.
+        case packed
+        /// `DocumentCopies`. Of those that are there already, only the chosen ones are read and checked.
+        case shared(checking: @Sendable (DocumentObject) -> Bool)
+
+        /// Checks another share of the copies in each turn.
+        ///
+        /// - Parameter total: about the size of all documents.
+        package static func shared(total: UInt64, turn: UInt64) -> Form {
+            let shares: UInt64 = 1 + total / checkedBytesTarget
+            return .shared { (UInt64($0.id[0]) << 8 | UInt64($0.id[1])) % shares == turn % shares }
+        }
+    }
+
+    /// What all groups of a full point read of the copies that they reuse.
+    private static let checkedBytesTarget: UInt64 = 256 << 30
+    /// Of the parts that are copied or checked at once.
+    private static let bytesInFlightMax = 9 << 20
     /// With so many documents noted, `isFull` asks for a `copy`.
     private static let pendingMax = 50_000
     /// Segments follow every upload, so their packs are small, to save memory.
@@ -41,10 +61,11 @@ package struct DocumentPacker: Sendable {
 
     /// - Parameter rows: whole rows of a FHIR group.
     package mutating func note(_ rows: Bytes) throws {
-        for use in try DocumentUse.all(inRows: rows[...])
-        where pendingObjects.insert(use.object).inserted {
-            pending.append(use)
-        }
+        for use in try DocumentUse.all(inRows: rows[...]) { note(use) }
+    }
+
+    package mutating func note(_ use: DocumentUse) {
+        if pendingObjects.insert(use.object).inserted { pending.append(use) }
     }
 
     /// Copies the documents that have been noted. No list names an object twice.
@@ -52,10 +73,66 @@ package struct DocumentPacker: Sendable {
     /// - Parameters:
     ///   - bucket: nil if the cluster has none, so that they are all lost.
     ///   - progress: called after each part.
-    package mutating func copy(from bucket: DocumentBucket?, progress: () -> Void = {}) async throws
-    {
+    package mutating func copy(
+        from bucket: DocumentBucket?, as form: Form, progress: @escaping @Sendable () -> Void = {}
+    ) async throws {
         let uses: [DocumentUse] = exchange(&pending, with: [])
         pendingObjects = []
+        guard case .shared(let isChecked) = form else {
+            return try await pack(uses, from: bucket, progress)
+        }
+        let absent: Set<DocumentObject> = try await share(
+            uses.map(\.object), from: bucket, isChecked, progress)
+        // Their list names the resources, so it is sealed.
+        try await pack(uses.filter { absent.contains($0.object) }, from: nil, progress)
+        let held: [DocumentObject] = uses.map(\.object).filter { !absent.contains($0) }
+        guard !held.isEmpty else { return }
+        let (list, file) = try await offload(isBackground: true) { try Pack.list(of: held) }
+        _ = try await store.create(list.key, file, lock: lock)
+        archived.sharedLists = (archived.sharedLists ?? []) + [list]
+        archived.count += held.count
+    }
+
+    /// - Returns: those that neither the repository nor the bucket has.
+    private func share(
+        _ objects: [DocumentObject], from bucket: DocumentBucket?,
+        _ isChecked: @escaping @Sendable (DocumentObject) -> Bool,
+        _ progress: @escaping @Sendable () -> Void
+    ) async throws -> Set<DocumentObject> {
+        let (copies, lock) = (DocumentCopies(in: store), lock)
+        var reuses = Prefetcher(objects, countMax: DocumentCopies.requestsMax) { object -> Bool in
+            defer { progress() }
+            return isChecked(object) ? false : try await copies.reuse(object, lock: lock)
+        }
+        var rest: [DocumentObject] = []
+        for object in objects where try await reuses.next() == false { rest.append(object) }
+        var jobs = DocumentCopies.jobs(rest, object: \.self, bytesMax: Self.bytesInFlightMax) {
+            object -> Bool in
+            defer { progress() }
+            do {
+                _ = try await copies.keep(object, lock: lock, readsContent: isChecked(object)) {
+                    body in
+                    guard let bucket else {
+                        throw DocumentDamage.missing(object: object.name, part: 0)
+                    }
+                    try await bucket.verify(object) {
+                        try await body($0)
+                        progress()
+                    }
+                }
+                return true
+            } catch is DocumentDamage {
+                return false
+            }
+        }
+        var absent: Set<DocumentObject> = []
+        for object in rest where try await jobs.next() == false { absent.insert(object) }
+        return absent
+    }
+
+    private mutating func pack(
+        _ uses: [DocumentUse], from bucket: DocumentBucket?, _ progress: () -> Void
+    ) async throws {
         // Objects of one part are read ahead, and the others are streamed.
         var ahead = Prefetcher<DocumentObject, Bytes?>(
             uses.map(\.object).filter { $0.partCount == 1 }, bytesMax: 8 << 20, bytes: \.bytes
@@ -91,11 +168,11 @@ package struct DocumentPacker: Sendable {
         }
     }
 
-    /// Waits until everything is in the repository.
+    /// Waits until everything that `copy` has taken is in the repository.
     ///
     /// - Returns: nil if the rows need no document.
-    package mutating func finish(from bucket: DocumentBucket?) async throws -> ArchivedDocuments? {
-        try await copy(from: bucket)
+    package mutating func finish() async throws -> ArchivedDocuments? {
+        precondition(pending.isEmpty, "\(pending.count) documents have not been copied")
         try await closePack()
         try await collect()
         return archived.count > 0 ? archived : nil

@@ -120,11 +120,11 @@ package struct DocumentBucket: Sendable {
 }
 
 /// A running digest that moves between threads. Its owner awaits each use before the next.
-final class BackgroundSHA256: @unchecked Sendable {
+package final class BackgroundSHA256: @unchecked Sendable {
     private let hash: RunningSHA256
 
-    init() throws { hash = try RunningSHA256() }
+    package init() throws { hash = try RunningSHA256() }
 
-    func update(_ bytes: Bytes) throws { try hash.update(bytes) }
-    func finish() throws -> Bytes { try hash.finish() }
+    package func update(_ bytes: Bytes) throws { try hash.update(bytes) }
+    package func finish() throws -> Bytes { try hash.finish() }
 }

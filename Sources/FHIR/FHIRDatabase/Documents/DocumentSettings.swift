@@ -27,7 +27,7 @@ package final class DocumentSettings: Sendable {
         guard try await isFull() else { return try store.get() }
         throw FHIRFailure(
             .noSpace, .noStore,
-            "Not done: the cluster's documents have reached the setting document-total-max, which keeps them within the size that a backup can hold. An operator should run spinectl doctor"
+            "Not done: the cluster's documents have reached the setting document-total-max. An operator should run spinectl doctor"
         )
     }
 }

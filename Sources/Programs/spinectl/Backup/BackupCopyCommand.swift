@@ -53,6 +53,7 @@ struct BackupCopyCommand: AsyncParsableCommand {
     private struct Result: Encodable {
         var manifests: Int
         var packs: Int
+        var documents: Int
         var bytes: Int
         var lastManifest: UInt64
     }
@@ -90,11 +91,15 @@ struct BackupCopyCommand: AsyncParsableCommand {
                 columns: [],
                 rows: [
                     [
-                        "copied \(copy.manifests.counting("manifest")) and \(copy.packs.counting("pack")) (\(copy.bytes) bytes); the copy ends with manifest \(copy.last)"
+                        "copied \(copy.manifests.counting("manifest")) and \(copy.packs.counting("pack"))"
+                            + (copy.documents > 0
+                                ? ", and \(copy.documents.counting("document"))" : "")
+                            + " (\(copy.bytes) bytes); the copy ends with manifest \(copy.last)"
                     ]
                 ],
                 json: Result(
-                    manifests: copy.manifests, packs: copy.packs, bytes: copy.bytes,
+                    manifests: copy.manifests, packs: copy.packs, documents: copy.documents,
+                    bytes: copy.bytes,
                     lastManifest: copy.last), inSnakeCase: true)
             guard !copy.problems.isEmpty else { return }
             complain(

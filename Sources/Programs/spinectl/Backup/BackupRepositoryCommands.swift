@@ -212,6 +212,7 @@ struct BackupPruneCommand: AsyncParsableCommand {
         var verifiedPoint: UInt64?
         var manifests: Int
         var packs: Int
+        var documents: Int
         var bytes: Int
         var lockedPacks: Int
         var failures: [String]
@@ -237,7 +238,10 @@ struct BackupPruneCommand: AsyncParsableCommand {
                 columns: [],
                 rows: [
                     [
-                        "\(dryRun ? "would delete" : "deleted") \(pruned.manifests) manifests and \(pruned.packs) packs (\(pruned.bytes) bytes)"
+                        "\(dryRun ? "would delete" : "deleted") \(pruned.manifests) manifests and \(pruned.packs) packs"
+                            + (pruned.documents > 0
+                                ? ", and \(pruned.documents.counting("document"))" : "")
+                            + " (\(pruned.bytes) bytes)"
                     ],
                     [
                         "point \(point) verifies and stays"
@@ -249,7 +253,8 @@ struct BackupPruneCommand: AsyncParsableCommand {
                 json: Result(
                     dryRun: dryRun, keptPoint: oldest, verifiedPoint: point,
                     manifests: pruned.manifests,
-                    packs: pruned.packs, bytes: pruned.bytes, lockedPacks: pruned.locked,
+                    packs: pruned.packs, documents: pruned.documents, bytes: pruned.bytes,
+                    lockedPacks: pruned.locked,
                     failures: pruned.failures, pins: pruned.pins, extendedManifests: pruned.extended
                 ),
                 inSnakeCase: true)

@@ -16,7 +16,7 @@ extension Chain {
         var newest: UTCTime = last.stored
         try await store.list(prefix: Pack.prefix, after: nil) { versions in
             guard let stored = versions.filter({ !$0.isDeleteMarker }).map(\.stored).min(),
-                stored >= last.stored, versions[0].key.hasSuffix(".age"),
+                stored >= last.stored, Pack.isKey(versions[0].key),
                 !named.contains(versions[0].key.hashValue)
             else { return }
             (count, newest) = (count + 1, max(newest, stored))

@@ -135,7 +135,9 @@ package struct ChainVerifier {
         return warnings
     }
 
-    package mutating func verify(_ entries: [Chain.Entry]) async throws {
+    /// - Parameter readsDocuments: false checks only that their shared copies are there.
+    package mutating func verify(_ entries: [Chain.Entry], readsDocuments: Bool = true) async throws
+    {
         var outcomes = Prefetcher(
             entries, bytes: { $0.kind == .point ? 1 << 40 : $0.uncompressedBytes }
         ) {
@@ -152,6 +154,11 @@ package struct ChainVerifier {
             packs.formUnion(outcome.packs.map(\.hashValue))
             if entry.kind == .point, entry.base == nil { contents = outcome.contents }
         }
+        var census = try await DocumentCensus(of: entries, in: chain, workspace)
+        let found = try await census.verify(readsContent: readsDocuments)
+        add(found.problems)
+        problemsOmitted += found.omitted
+        damaged.formUnion(found.manifests)
     }
 
     private mutating func add(_ found: [BackupProblem]) {

@@ -6,6 +6,8 @@ import Primitives
 package struct LockAudit: Sendable {
     private static let listedMax = 1_000
 
+    private typealias Locks = [(key: String, isPresent: Bool, lock: ObjectLock?)]
+
     package struct Finding: Encodable, Sendable {
         package var object: String
         package var finding: String
@@ -28,18 +30,38 @@ package struct LockAudit: Sendable {
         }
         for (index, need) in needed.enumerated() {
             workspace.progress("auditing manifests", index, of: needed.count)
-            for (key, isPresent, lock) in try await results.next() ?? [] {
-                objects += 1
-                if lock?.mode == .governance { governed += 1 }
-                if let lock, lock.until >= need.until { continue }
-                let text =
-                    lock.map { "its lock ends too early, at \($0.until.wholeSeconds)" }
-                    ?? (isPresent ? "has no lock" : "is missing")
-                if findings.count < Self.listedMax {
-                    findings.append(Finding(object: key, finding: text, neededUntil: need.until))
-                } else {
-                    findingsOmitted += 1
-                }
+            count(try await results.next() ?? [], neededUntil: need.until)
+        }
+        let times = Dictionary(uniqueKeysWithValues: needed.map { ($0.entry.sequence, $0.until) })
+        var census = try await DocumentCensus(of: needed.map(\.entry), in: chain, workspace)
+        try await census.forEach("auditing documents") { [supportsLocks] copies, listed -> Locks in
+            var locks: Locks = []
+            for version in try await copies.find(listed.object, readsContent: false).originals {
+                let lock = supportsLocks ? try await copies.store.lock(of: version) : nil
+                locks.append((version.key, true, lock))
+            }
+            return locks
+        } then: { listed, result in
+            let until: UTCTime = listed.manifests.compactMap { times[$0] }.max() ?? now
+            switch result {
+            case .success(let locks): count(locks, neededUntil: until)
+            case .failure(let problem): count([(problem.object, false, nil)], neededUntil: until)
+            }
+        }
+    }
+
+    private mutating func count(_ locks: Locks, neededUntil until: UTCTime) {
+        for (key, isPresent, lock) in locks {
+            objects += 1
+            if lock?.mode == .governance { governed += 1 }
+            if let lock, lock.until >= until { continue }
+            let text =
+                lock.map { "its lock ends too early, at \($0.until.wholeSeconds)" }
+                ?? (isPresent ? "has no lock" : "is missing")
+            if findings.count < Self.listedMax {
+                findings.append(Finding(object: key, finding: text, neededUntil: until))
+            } else {
+                findingsOmitted += 1
             }
         }
     }
@@ -71,9 +93,9 @@ package struct LockAudit: Sendable {
 
     private static func locks(
         of entry: Chain.Entry, in chain: Chain, supportsLocks: Bool
-    ) async throws -> [(key: String, isPresent: Bool, lock: ObjectLock?)] {
+    ) async throws -> Locks {
         let packs = entry.rowCount > 0 ? try await chain.manifest(of: entry).packs : []
-        var locks: [(String, Bool, ObjectLock?)] = []
+        var locks: Locks = []
         for (key, bytes) in [(entry.key, entry.listed.bytes)] + packs.map({ ($0.key, $0.bytes) }) {
             guard supportsLocks else {
                 locks.append((key, true, nil))

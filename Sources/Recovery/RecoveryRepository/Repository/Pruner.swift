@@ -3,7 +3,7 @@ import Cryptography
 import ObjectStorage
 import Primitives
 
-/// Deletes the manifests and packs that are past their time, unlocked, unpinned, and not needed by any backup that stays.
+/// Deletes the manifests, packs and documents that are past their time, unlocked, unpinned, and not needed by any backup that stays.
 package struct Pruner: Sendable {
     /// A pack without a manifest may belong to a point that is still being written, until it is this old.
     private static let orphanSeconds: Int64 = 7 * 86_400
@@ -18,18 +18,20 @@ package struct Pruner: Sendable {
     package private(set) var verifiedPoint: UInt64?
     package private(set) var manifests = 0
     package private(set) var packs = 0
+    /// Copies of documents.
+    package internal(set) var documents = 0
     package private(set) var bytes = 0
     /// Packs that are past their time, but locked or under a legal hold.
     package private(set) var locked = 0
     /// Deletions that the repository refused.
-    package private(set) var failures: [String] = []
+    package internal(set) var failures: [String] = []
     package private(set) var pins: [Pin] = []
     /// Manifests that are past their own time, but within a `--keep` that has been raised since.
     package private(set) var extended = 0
 
-    private let chain: Chain
+    let chain: Chain
     private let isDryRun: Bool
-    private let workspace: Workspace
+    let workspace: Workspace
 
     /// - Parameter isDryRun: only count.
     package init(
@@ -64,7 +66,9 @@ package struct Pruner: Sendable {
         let plan = try await PruningPlan(chain, required: Set(entries.indices).subtracting(free)) {
             point in
             var verifier = ChainVerifier(chain, identities: identities, workspace: workspace)
-            try await verifier.verify([chain.base(of: point), point].compactMap(\.self))
+            // An earlier point has the same copies of documents, so reading them would decide nothing.
+            try await verifier.verify(
+                [chain.base(of: point), point].compactMap(\.self), readsDocuments: false)
             guard let problem = verifier.problems.first else { return true }
             workspace.warn(
                 "point \(point.sequence) does not verify, so the one before it stays: \(problem)")
@@ -82,6 +86,7 @@ package struct Pruner: Sendable {
                 "it must be kept, but no recovery point leads to it, so nothing was pruned; run `spinectl backup verify`"
             )
         }
+        let census = try await DocumentCensus(of: entries, in: chain, workspace)
         // Manifests go first: an interruption leaves a valid chain and some packs for a later run.
         var removed: Set<Int> = []
         for run in plan.deletions(among: entries.count) {
@@ -97,14 +102,19 @@ package struct Pruner: Sendable {
         var doomed = Set(removed.flatMap { packKeys[$0] }).subtracting(needed).sorted()
             .compactMap { objects.expired[$0] }
         // An invalid manifest's packs are unknown, and would look like orphans. In an incident, orphans are evidence.
-        if chain.problems.isEmpty, pins.isEmpty {
-            let limit = min(base.listed.stored, now).adding(seconds: -Self.orphanSeconds)
+        let limit: UTCTime? =
+            chain.problems.isEmpty && pins.isEmpty
+            ? min(base.listed.stored, now).adding(seconds: -Self.orphanSeconds) : nil
+        if let limit {
             let orphans = objects.unnamed.filter { $0.allSatisfy { $0.stored < limit } }
             let held = try await protection.protected(among: orphans.map { [$0] })
             doomed += zip(orphans, held).filter { $1.isEmpty }.map(\.0)
             locked += held.joined().count
         }
         for versions in doomed where try await delete(versions) { packs += 1 }
+        try await deleteDocuments(
+            in: census, releasedBy: Set(removed.map { entries[$0].sequence }), orphanLimit: limit,
+            protection)
         try await deleteCompanions(
             keeping: Set(
                 entries.indices.filter { !removed.contains($0) }.map { entries[$0].sequence }),
@@ -112,7 +122,7 @@ package struct Pruner: Sendable {
     }
 
     /// Verifying a point can take hours, in which an incident may begin.
-    private func requireNoNewPin() async throws {
+    func requireNoNewPin() async throws {
         guard let new = try await Pin.all(in: chain.store).first(where: { !pins.contains($0) })
         else { return }
         throw BackupProblem(
@@ -165,7 +175,7 @@ package struct Pruner: Sendable {
                 let key = versions[0].key
                 if expired.contains(key) {
                     found.expired[key] = versions
-                } else if prefix == Pack.prefix, key.hasSuffix(".age"), !named.contains(key) {
+                } else if prefix == Pack.prefix, Pack.isKey(key), !named.contains(key) {
                     found.unnamed.append(versions)
                 }
             }
@@ -175,7 +185,7 @@ package struct Pruner: Sendable {
 
     /// - Parameter last: the version that the chain uses. It goes last, so that no other takes its place.
     /// - Returns: false if the object is still there.
-    private mutating func delete(_ versions: [ObjectVersion], last: String? = nil) async throws
+    mutating func delete(_ versions: [ObjectVersion], last: String? = nil) async throws
         -> Bool
     {
         guard failures.count < Self.failuresMax else { return false }

@@ -3,10 +3,11 @@ import BackupRepository
 import Cryptography
 import ObjectStorage
 import Primitives
+import RecordModel
 
 /// Adds the backups that a second repository lacks. It checks signatures, links and hashes, so it needs no identity.
 ///
-/// Packs are stored before their manifest, and manifests in order, so an interrupted copy is a valid repository.
+/// Documents and packs are stored before their manifest, and manifests in order, so an interrupted copy is a valid repository.
 package struct RepositoryCopy: Sendable {
     /// Covers the default schedule: later segments need a point for up to two days.
     private static let lockMarginSeconds: Int64 = 2 * 86_400 + 60
@@ -14,6 +15,7 @@ package struct RepositoryCopy: Sendable {
 
     package private(set) var manifests = 0
     package private(set) var packs = 0
+    package private(set) var documents = 0
     package private(set) var bytes = 0
     /// Catalogues, key successions and objects of the audit log.
     package private(set) var others = 0
@@ -63,6 +65,7 @@ package struct RepositoryCopy: Sendable {
         let wanted = try await Self.manifests(of: chain, after: last)
         let successions = Dictionary(
             grouping: try await SuccessionObject.list(in: source), by: \.sequence)
+        try await copyDocuments(of: wanted.map(\.listed), in: chain)
         var prepared = Prefetcher(wanted, countMax: 8, bytes: \.bytes) { [self] in
             try await copyPacks(of: $0.listed, sha256: $0.sha256)
         }
@@ -110,6 +113,45 @@ package struct RepositoryCopy: Sendable {
                 BackupProblem(.malformed, object: version.key, "is not a valid key succession"))
         }
         if try await target.create(version.key, succession.encoded, lock: lock) { others += 1 }
+    }
+
+    /// Stores the shared documents that the target lacks, and extends the locks of the others.
+    mutating func copyDocuments(of wanted: [ListedManifest], in chain: Chain) async throws {
+        let without = Set(chain.entries.filter { $0.documents == 0 }.map(\.sequence))
+        let listing: [ListedManifest] = wanted.filter { !without.contains($0.sequence) }
+        var manifests = Prefetcher(listing, bytes: \.bytes) {
+            [self] listed -> ([Pack], ObjectLock?) in
+            let manifest: ChainManifest = try await listed.read(from: source).manifest
+            return (manifest.documentLists, try await lock(of: manifest, listed))
+        }
+        var (lists, locks) = ([(UInt64, Pack)](), [UInt64: ObjectLock]())
+        for listed in listing {
+            guard let (found, lock) = try await manifests.next() else { break }
+            lists += found.map { (listed.sequence, $0) }
+            locks[listed.sequence] = lock
+        }
+        var census = try await DocumentCensus(of: [], in: chain, workspace)
+        try await census.add(lists)
+        for (_, problem) in census.unreadable { report(problem) }
+        let to = DocumentCopies(in: target)
+        try await census.forEach("copying documents") {
+            [locks, replacesDamage] from, listed -> Bool in
+            let lock = listed.manifests.compactMap { locks[$0] }.max { $0.until < $1.until }
+            let isNew: Bool = try await to.keep(
+                listed.object, lock: lock, readsContent: replacesDamage
+            ) { body in
+                try await from.read(listed.object) { try await body($1) }
+            }
+            // It may have been stored wrongly.
+            if isNew { _ = try await to.find(listed.object, readsContent: true) }
+            return isNew
+        } then: { listed, result in
+            switch result {
+            case .success(true): (documents, bytes) = (documents + 1, bytes + listed.object.bytes)
+            case .success(false): break
+            case .failure(let problem): report(problem)
+            }
+        }
     }
 
     mutating func count(_ outcomes: [Result<Int, BackupProblem>]) {
@@ -194,11 +236,7 @@ package struct RepositoryCopy: Sendable {
             try Hex.encode(Crypto.sha256(document.bytes)) == sha256
         else { throw BackupProblem(.swapped, object: key, "was swapped while it was being read") }
         let manifest = try ChainManifest(decoding: document.content, named: key)
-        let lock = try await lock(
-            of: ObjectVersion(
-                key: key, id: listed.version, stored: listed.stored, bytes: listed.bytes,
-                isDeleteMarker: false),
-            otherwiseUntil: manifest.keepUntil.adding(seconds: Self.lockMarginSeconds))
+        let lock = try await lock(of: manifest, listed)
         var copies = Prefetcher(manifest.packs, bytes: \.bytes) {
             [source, target, replacesDamage] pack -> Result<Int, BackupProblem> in
             if replacesDamage {
@@ -220,6 +258,16 @@ package struct RepositoryCopy: Sendable {
         var outcomes: [Result<Int, BackupProblem>] = []
         while let outcome = try await copies.next() { outcomes.append(outcome) }
         return (document.bytes, lock, outcomes)
+    }
+
+    private func lock(of manifest: ChainManifest, _ listed: ListedManifest) async throws
+        -> ObjectLock?
+    {
+        try await lock(
+            of: ObjectVersion(
+                key: ChainManifest.key(listed.sequence), id: listed.version, stored: listed.stored,
+                bytes: listed.bytes, isDeleteMarker: false),
+            otherwiseUntil: manifest.keepUntil.adding(seconds: Self.lockMarginSeconds))
     }
 
     /// As long as the original's. nil if that has ended.

@@ -47,6 +47,7 @@ package struct RepositoryRepair: Encodable, Sendable {
         let successions = Dictionary(
             grouping: try await SuccessionObject.list(in: source), by: \.sequence)
         let intact = Set(damaged?.entries.map(\.sha256) ?? [])
+        try await copier.copyDocuments(of: wanted.map(\.listed), in: copy)
         var prepared = Prefetcher(wanted, countMax: 8, bytes: \.bytes) { [copier] in
             try await copier.copyPacks(of: $0.listed, sha256: $0.sha256)
         }
@@ -61,7 +62,7 @@ package struct RepositoryRepair: Encodable, Sendable {
             try await put(file, sha256: sha256, at: listed.sequence, lock: lock, in: store)
         }
         try await copier.copyOthers(copy.trust, through: wanted.last?.listed.sequence ?? 0)
-        (packs, otherObjects) = (copier.packs, copier.others)
+        (packs, otherObjects) = (copier.packs, copier.others + copier.documents)
 
         let repaired = try await Chain(reading: store, trust: own, workspace: workspace)
         let checked = Set(wanted.map(\.sha256))

@@ -114,9 +114,11 @@ package final class RepositorySink: PointSink {
     private let signing: SignedDocument.Signing
     private let workspace: Workspace
     private var open: (chain: ChainWriter, builder: ManifestBuilder, head: KeyspaceHead)?
-    /// Of each FHIR group. They are copied at the end, once the settings have named the bucket.
-    private var documents: [(group: String, packer: DocumentPacker)] = []
-    private var isInFHIRBase = false
+    /// Of the FHIR groups, by name. They are copied at the end, once the settings have named the bucket.
+    private var documents: ExternalSorter?
+    private var documentBytes: UInt64 = 0
+    /// nil outside a FHIR base.
+    private var fhirGroup: String?
     /// Set by `finish`.
     package private(set) var stored: StoredManifest?
 
@@ -133,7 +135,7 @@ package final class RepositorySink: PointSink {
 
     package func restart() {
         open?.builder.abandon()
-        (open, documents) = (nil, [])
+        (open, documents, documentBytes) = (nil, nil, 0)
     }
 
     package func begin(_ head: KeyspaceHead) async throws {
@@ -152,16 +154,19 @@ package final class RepositorySink: PointSink {
         open?.builder.begin(
             head.name, head.point, newest: head.newest, metadata: head.metadata,
             created: head.created)
-        isInFHIRBase = KeyspaceID(nameOrShard: head.name)?.isFHIR == true
-        guard isInFHIRBase, let store = open?.chain.store else { return }
-        documents.append(
-            (head.name, DocumentPacker(.point, store: store, policy: policy, now: .now)))
+        fhirGroup = KeyspaceID(nameOrShard: head.name)?.isFHIR == true ? head.name : nil
     }
 
     package func append(_ rows: Bytes, count: UInt64) async throws {
         try await open?.builder.append(rows)
-        guard isInFHIRBase else { return }
-        try documents[documents.count - 1].packer.note(rows)
+        guard let fhirGroup else { return }
+        for use in try DocumentUse.all(inRows: rows[...]) {
+            var value = ByteWriter()
+            use.encode(into: &value)
+            documents = documents ?? ExternalSorter(scratch: workspace.scratch)
+            try documents?.add(key: Bytes(fhirGroup.utf8)[...], value: value.bytes[...])
+            documentBytes += UInt64(use.object.bytes)
+        }
         if open?.builder.needsLevelSix == false, try RecordTerms.lackEarlier(inRows: rows) {
             open?.builder.needsLevelSix = true
         }
@@ -187,9 +192,25 @@ package final class RepositorySink: PointSink {
         if let users {
             builder.add(ArchivedPolicy(revision: users.revision, encoded: users.encoded))
         }
-        for case (let group, var packer) in documents where packer.hasPending {
+        // Either shows that the cluster has level 6.
+        let form: DocumentPacker.Form =
+            builder.needsLevelSix || chain.head?.manifest.formatVersion ?? 0 >= 6
+            ? .shared(total: documentBytes, turn: UTCTime.now.microseconds) : .packed
+        let cursor: ExternalSorter.Cursor? = try documents?.cursor()
+        var next: ExternalSorter.Entry? = try cursor?.next()
+        while let name = next?.key {
+            let group = String(decoding: name, as: UTF8.self)
             let bucket: DocumentBucket? = try settings.documentLocation?.open(workspace)
-            builder.add(try await packer.finish(from: bucket), to: group)
+            var packer = DocumentPacker(.point, store: chain.store, policy: policy, now: .now)
+            while let entry = next, entry.key == name {
+                var value = ByteReader(Bytes(entry.value))
+                packer.note(try DocumentUse(decoding: &value))
+                next = try cursor?.next()
+                if packer.isFull || next?.key != name {
+                    try await packer.copy(from: bucket, as: form)
+                }
+            }
+            builder.add(try await packer.finish(), to: group)
             guard !packer.lost.isEmpty else { continue }
             workspace.warn(
                 "the point lacks the documents of \(packer.lost.resources) in \(group), which are missing or altered in the bucket"

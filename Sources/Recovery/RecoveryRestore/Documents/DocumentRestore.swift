@@ -47,11 +47,23 @@ package struct DocumentRestore {
         for entry in entries {
             for packed in try await parts(of: entry, in: chain, of: bases) {
                 for list in packed.archived.lists {
-                    guard let listed = try await read(list, of: packed) else {
+                    guard let listed = try await read({ try await packed.entries(in: list) }) else {
                         isKnown = false
                         continue
                     }
                     failed += try await copy(listed, from: packed, progress: (done, total))
+                    done += listed.count
+                }
+                for list in packed.archived.sharedLists ?? [] {
+                    guard let listed = try await read({ try await list.documents(in: chain.store) })
+                    else {
+                        isKnown = false
+                        continue
+                    }
+                    // Their keys come from the rows, if they matter.
+                    failed += try await copyShared(listed, progress: (done, total)).map {
+                        DocumentUse($0, key: [])
+                    }
                     done += listed.count
                 }
             }
@@ -64,12 +76,9 @@ package struct DocumentRestore {
     ///
     /// - Returns: those that no manifest has.
     package mutating func copy(_ uses: [DocumentUse]) async throws -> [DocumentUse] {
+        let all = Dictionary(uses.map { ($0.object, $0) }) { $0.key.isEmpty ? $1 : $0 }
         var wanted: [DocumentObject: DocumentUse] = [:]
-        for use in uses where wanted[use.object] == nil {
-            if try await bucket.damage(of: use.object, readsContent: true) != nil {
-                wanted[use.object] = use
-            }
-        }
+        for object in try await copyShared(Array(all.keys)) { wanted[object] = all[object] }
         var searched: Set<String> = []
         try await search(chain, for: &wanted, &searched)
         if !wanted.isEmpty {
@@ -77,6 +86,37 @@ package struct DocumentRestore {
             try await search(whole, for: &wanted, &searched)
         }
         return wanted.values.sorted { $0.key.lexicographicallyPrecedes($1.key) }
+    }
+
+    /// - Returns: those that neither the bucket nor the repository's shared copies have.
+    private mutating func copyShared(
+        _ objects: [DocumentObject], progress: (done: Int, total: Int) = (0, 0)
+    ) async throws -> [DocumentObject] {
+        var jobs = DocumentCopies.jobs(objects, object: \.self) {
+            [bucket, copies = DocumentCopies(in: chain.store)] object -> Outcome in
+            guard try await bucket.damage(of: object, readsContent: true) != nil else {
+                return Outcome()
+            }
+            do {
+                try await copies.read(object) {
+                    try await bucket.write($1, to: object.id, part: $0, replacing: true)
+                }
+                return Outcome(copied: 1)
+            } catch let problem as BackupProblem {
+                return Outcome(problem: problem)
+            }
+        }
+        var failed: [DocumentObject] = []
+        for (index, object) in objects.enumerated() {
+            guard let outcome = try await jobs.next() else { break }
+            copied += outcome.copied
+            workspace.progress("restoring documents", progress.done + index, of: progress.total)
+            guard let problem = outcome.problem else { continue }
+            // Without a list, nothing says that the copy should be there.
+            if progress.total > 0, failed.count < 10 { workspace.warn("\(problem)") }
+            failed.append(object)
+        }
+        return failed
     }
 
     /// - Parameter searched: the hashes of the manifests that have been.
@@ -88,7 +128,8 @@ package struct DocumentRestore {
         where !wanted.isEmpty && searched.insert(entry.sha256).inserted {
             for packed in try await parts(of: entry, in: chain, of: nil) {
                 for list in packed.archived.lists where !wanted.isEmpty {
-                    let found: [ArchivedDocuments.Entry] = (try await read(list, of: packed) ?? [])
+                    let found: [ArchivedDocuments.Entry] =
+                        (try await read { try await packed.entries(in: list) } ?? [])
                         .filter { $0.offset != nil && wanted[$0.use.object] != nil }
                     let failed = Set(try await copy(found, from: packed).map(\.object))
                     for each in found where !failed.contains(each.use.object) {
@@ -114,10 +155,8 @@ package struct DocumentRestore {
     }
 
     /// nil if it is damaged, or sealed to other identities.
-    private func read(_ list: Pack, of packed: PackedDocuments) async throws -> [ArchivedDocuments
-        .Entry]?
-    {
-        do { return try await packed.entries(in: list) } catch let problem as BackupProblem {
+    private func read<Row>(_ list: () async throws -> [Row]) async throws -> [Row]? {
+        do { return try await list() } catch let problem as BackupProblem {
             workspace.warn("a list of documents cannot be read: \(problem)")
             return nil
         }

@@ -13,6 +13,8 @@ struct DocumentRecords: Sendable {
     static let tokenKey = Bytes("documents/token".utf8)
     private static let suspectPrefix = Bytes("documents/suspect/".utf8)
     private static let suspectsMax = 1_000
+    /// Before level 6, a full point's manifest lists the packs of all documents. So many leave a quarter of it for rows.
+    private static let packedBytesMax = 4 << 40
 
     /// The settings; empty without a bucket.
     var url = "", folder = ""
@@ -53,6 +55,9 @@ struct DocumentRecords: Sendable {
             records.folder = try text(ClusterSettings.Name.documentFolder.key) ?? ""
             let total: ClusterSettings.Name = .documentTotalMax
             records.bytesMax = ClusterSettings.bytes(try text(total.key) ?? total.defaultValue) ?? 0
+            if store.clusterLevel < .six, try text(total.key) == nil {
+                records.bytesMax = packedBytesMax
+            }
             records.token = try text(tokenKey)
             let stored: Bytes = try reader.record(reportKey)?.value ?? []
             records.report = try Spine_V1_DocumentReport(serializedBytes: stored)

@@ -4,6 +4,8 @@ import OutgoingHTTP
 import Primitives
 import RecordModel
 import StoreAPI
+import Synchronization
+import WireProtocol
 
 /// The documents of one group's part of a backup. The part is delivered only once they are in the repository.
 struct GroupDocuments: Sendable {
@@ -11,6 +13,7 @@ struct GroupDocuments: Sendable {
     private let context: RequestContext
     private let hold: PointHold?
     private let retries: RetryPolicy
+    private let request: GroupUpload.Request
     private var packer: DocumentPacker
 
     /// - Parameter hold: renewed while documents are copied between the rows.
@@ -18,7 +21,7 @@ struct GroupDocuments: Sendable {
         _ request: GroupUpload.Request, isWhole: Bool, in repository: any ObjectStore,
         _ hold: PointHold?, _ store: any Store, _ context: RequestContext
     ) throws {
-        (self.store, self.context, self.hold) = (store, context, hold)
+        (self.store, self.context, self.hold, self.request) = (store, context, hold, request)
         retries = request.isPoint || isWhole ? .patient : .brief
         packer = DocumentPacker(
             request.isPoint ? .point : .segment, store: repository.retrying(retries),
@@ -30,27 +33,39 @@ struct GroupDocuments: Sendable {
     mutating func add(_ rows: Bytes) async throws {
         guard context.keyspace.isFHIR else { return }
         try packer.note(rows)
-        guard packer.isFull else { return }
-        let (bucket, hold) = (try await bucket(), hold)
-        var renewed = ContinuousClock.now
-        try await packer.copy(from: bucket) {
-            guard .now - renewed > .seconds(PointHold.seconds / 4) else { return }
-            hold?.renew()
-            renewed = .now
-        }
+        if packer.isFull { try await copy(renewing: hold) }
     }
 
     mutating func completing(_ part: ManifestPart) async throws -> ManifestPart {
         var part = part
-        let bucket: DocumentBucket? = packer.hasPending ? try await bucket() : nil
-        part.keyspace.documents = try await packer.finish(from: bucket)
+        if packer.hasPending { try await copy(renewing: nil) }
+        part.keyspace.documents = try await packer.finish()
         if !packer.lost.isEmpty {
             try await DocumentRecords.suspect(packer.lost.map(\.object), store, context)
         }
         return part
     }
 
-    private func bucket() async throws -> DocumentBucket? {
-        try await DocumentRecords.read(.linearizable, store, context).bucket()?.retrying(retries)
+    private mutating func copy(renewing hold: PointHold?) async throws {
+        let records = try await DocumentRecords.read(.linearizable, store, context)
+        let renewed = Mutex(ContinuousClock.now)
+        try await packer.copy(
+            from: try records.bucket()?.retrying(retries), as: form(total: records.report.bytes)
+        ) {
+            renewed.withLock { renewed in
+                guard .now - renewed > .seconds(PointHold.seconds / 4) else { return }
+                hold?.renew()
+                renewed = .now
+            }
+        }
+    }
+
+    private func form(total: UInt64) -> DocumentPacker.Form {
+        guard store.clusterLevel >= .six else { return .packed }
+        // A segment's documents are mostly new, so a copy that is there already may not be the cluster's.
+        guard request.isPoint else { return .shared { _ in true } }
+        guard request.after == nil else { return .shared { _ in false } }
+        let period = UInt64(request.settings.fullEverySeconds) * 1_000_000
+        return .shared(total: total, turn: store.now.microseconds / period)
     }
 }
