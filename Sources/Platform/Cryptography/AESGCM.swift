@@ -50,18 +50,32 @@ package final class AESGCM: Sendable {
     package func open(_ sealed: ArraySlice<UInt8>, counter: UInt32, associated: Bytes = [])
         -> Bytes?
     {
-        guard sealed.count >= Self.tagBytes else { return nil }
-        var tag = Bytes(sealed.suffix(Self.tagBytes))
-        var text = Bytes(repeating: 0, count: sealed.count - Self.tagBytes)
+        var bytes = Bytes(sealed)
+        return open(inPlace: &bytes, counter: counter, associated: associated) ? bytes : nil
+    }
+
+    /// Replaces the ciphertext and its tag with the clear text.
+    ///
+    /// - Returns: false if they are not authentic. The bytes must then be discarded.
+    package func open(inPlace bytes: inout Bytes, counter: UInt32, associated: Bytes = []) -> Bool {
+        guard bytes.count >= Self.tagBytes else { return false }
+        var tag = Bytes(bytes.suffix(Self.tagBytes))
+        bytes.removeLast(Self.tagBytes)
         let isAuthentic = lock.withLock { _ in
             begin(counter, associated, encrypts: false)
-                && update(sealed.dropLast(Self.tagBytes), into: &text)
+                && bytes.withUnsafeMutableBufferPointer { text in
+                    var count: Int32 = 0
+                    return text.isEmpty
+                        || EVP_CipherUpdate(
+                            context, text.baseAddress, &count, text.baseAddress, Int32(text.count))
+                            == 1
+                }
                 && EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, Int32(Self.tagBytes), &tag)
                     == 1
                 && finish()
         }
         if !isAuthentic { ERR_clear_error() }
-        return isAuthentic ? text : nil
+        return isAuthentic
     }
 
     /// The nonce is eight zero bytes and the big-endian counter.

@@ -32,6 +32,13 @@ package struct HTTPExchange: Sendable {
     private static let client = OutgoingClient {
         $0.timeout = .init(connect: .seconds(5), read: .seconds(20), write: .seconds(20))
         $0.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 32
+        // Each read passes from the event loop to a task, which at the default of 64 KiB costs more than the copy.
+        $0.http1_1ConnectionDebugInitializer = {
+            $0.setOption(
+                .recvAllocator,
+                value: AdaptiveRecvByteBufferAllocator(
+                    minimum: 64, initial: 2_048, maximum: 256 << 10))
+        }
     }
 
     private let service: OutgoingClient.Service

@@ -41,10 +41,16 @@ package final class DocumentStore: Sendable {
     /// The clear text of a part, which its tag has authenticated.
     package func read(_ document: StoredDocument, part: Int) async throws -> Bytes {
         do {
-            let sealed: Bytes = try await attempt { try await $0.read(document.object, part: part) }
+            // The only reference to the bytes, so that they are decrypted without a copy.
+            let sealed = Mutex<Bytes>([])
+            try await attempt {
+                let bytes: Bytes = try await $0.read(document.object, part: part)
+                sealed.withLock { $0 = bytes }
+            }
             return try await offload {
-                let cipher = try AESGCM(key: document.key)
-                guard let text = cipher.open(sealed[...], counter: UInt32(part)) else {
+                var text: Bytes = sealed.withLock { exchange(&$0, with: []) }
+                guard try AESGCM(key: document.key).open(inPlace: &text, counter: UInt32(part))
+                else {
                     throw DocumentDamage.altered(object: document.object.name, part: part)
                 }
                 return text
