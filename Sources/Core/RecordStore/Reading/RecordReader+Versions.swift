@@ -13,6 +13,7 @@ package struct LoggedChange: Sendable {
     package var position: VersionPosition
     /// The revision of the live version that it replaced or deleted; `.none` if there was none.
     package var previousRevision: Revision
+    package var isExpunge: Bool
 }
 
 /// Reads by position, for searches and histories that span keys.
@@ -143,7 +144,7 @@ package struct ChangeLogCursor {
             return LoggedChange(
                 key: change.key,
                 position: VersionPosition(revision: revision, subRevision: subRevision),
-                previousRevision: change.previousRevision)
+                previousRevision: change.previousRevision, isExpunge: change.isExpunge)
         }
     }
 }
