@@ -86,13 +86,45 @@ extension SearchView {
         }
     }
 
-    /// Whether the scopes may have hidden a resource of which only the references to patients are known.
-    func confinesErased(_ tree: JSONObject) throws -> Bool {
-        guard let whole = confinement else { return false }
-        let unfiltered = Confinement(base: whole.base) {
-            whole.clauses($0).map { $0.filter(\.filters.isEmpty) }
+    /// Whether the caller could see an erased version; nil if that depends on something that has been erased.
+    package func showsErased(_ remains: Resource) throws -> Bool? {
+        func decides(_ filter: Confinement.Rule.Filter) -> Bool {
+            let code = String(filter.name.prefix { $0 != ":" })
+            return code == "_id" || !remains.isLost && Resource.remainingCodes.contains(code)
         }
-        return try !confined(to: unfiltered) { try wouldShow(tree, terms: []) }
+        /// The rule without the conditions that cannot be tested.
+        func widened(_ rule: Confinement.Rule) -> Confinement.Rule {
+            var wide = Confinement.Rule(.any, filters: rule.filters.filter(decides))
+            if case .patient = rule.membership, !remains.isLost || remains.key.type == "Patient" {
+                wide.membership = rule.membership
+            }
+            return wide
+        }
+        func shows(by rules: @escaping ([Confinement.Rule]) -> [Confinement.Rule]) throws -> Bool {
+            guard let whole = confinement else { return true }
+            return try confined(to: Confinement(base: whole.base) { whole.clauses($0).map(rules) })
+            {
+                try wouldShow(remains.tree, terms: [])
+            }
+        }
+        guard try shows(by: { $0.map(widened) }) else { return false }
+        guard try screened(remains, isLatest: true) != nil else {
+            return remains.isLost ? nil : false
+        }
+        return try shows { $0.filter { widened($0) == $0 } } ? true : nil
+    }
+
+    /// The patients to whose records the scopes confine all the types; nil if they do not.
+    package func confiningPatients(of types: [String]) -> Set<String>? {
+        var all: Set<String> = []
+        for type in types {
+            let patients: [[String?]]? = confinement?.clauses(type).map { rules in
+                rules.map { if case .patient(let id, _) = $0.membership { id } else { nil } }
+            }
+            guard let ids = patients?.first(where: { !$0.contains(nil) }) else { return nil }
+            all.formUnion(ids.compactMap(\.self))
+        }
+        return all
     }
 
     /// A version is visible if both it and the resource's latest content are within the confinement. So the correction

@@ -72,7 +72,7 @@ package struct Criterion {
             }, keys: criteria.compactMap(\.keys).first)
     }
 
-    static func keys(_ keys: Set<Bytes>) -> Criterion {
+    package static func keys(_ keys: Set<Bytes>) -> Criterion {
         Criterion(matches: { $0.key.map(keys.contains) ?? false }, keys: keys)
     }
 

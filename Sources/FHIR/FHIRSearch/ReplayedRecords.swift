@@ -12,6 +12,7 @@ package enum ReplayedRecords {
     private static let derivedPrefixes: [String] = [
         "$fence/", "$at/", "$also/", "$owner/", "$subscription/", "$export/",
         "$recent/", "$removing/", "$spent/", "$identity/", "$merged/", "$binary/", "$erased/",
+        "$label/",
     ]
     private static let derivedKeys: Set<Bytes> = Set(
         ["$unique", "$definitions", "$published", "$directory", "$identities", "$binaries"].map {

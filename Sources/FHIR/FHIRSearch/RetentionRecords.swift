@@ -10,14 +10,16 @@ package enum RetentionRecords {
 
     package static let notePrefix = Bytes("$recent/".utf8)
     package static let batchPrefix = Bytes("$removing/".utf8)
+    package static let erasurePrefix = Bytes("$erased/".utf8)
     package static let spentPrefix = Bytes("$spent/".utf8)
 
     /// It exists once retention has removed the resource, so that its service never uses the id again.
     package static func spentKey(_ id: String) -> Bytes { spentPrefix + id.utf8 }
 
-    /// The record is erased within hours, and is never part of a client's transaction.
+    /// The record is erased within hours or days, and is never part of a client's transaction.
     package static func isShortLived(_ key: some Collection<UInt8>) -> Bool {
         key.starts(with: notePrefix) || key.starts(with: batchPrefix)
+            || key.starts(with: erasurePrefix)
     }
 }
 

@@ -153,12 +153,6 @@ extension SearchView {
         }
     }
 
-    /// Whether the caller could know of an erased resource, by its references to patients and its labels.
-    package func showsErased(_ remains: Resource) throws -> Bool {
-        try screen?.guarded.contains(where: remains.record.key.starts(with:)) != true
-            && !confinesErased(remains.tree) && screened(remains, isLatest: true) != nil
-    }
-
     /// The last content of a literal reference's target, also if it has been deleted.
     package func lastContent(at reference: String) throws -> Resource? {
         guard let target = localReference(reference), let newest = try lastVersion(of: target.key)

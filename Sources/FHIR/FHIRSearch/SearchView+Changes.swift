@@ -5,6 +5,7 @@ import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
+import RecordStore
 
 /// The searches of a reader of changes (docs/decisions/0062-change-reader.md). Each keeps to the view's own partition.
 extension Search {
@@ -62,9 +63,12 @@ extension SearchView {
 
     /// The resources of a type that name one of the people, or link to one of the keys. Some of a record's shared
     /// resources may be in other partitions.
-    package func keys(of type: String, naming names: Set<String>, orLinkingTo others: [Bytes])
-        throws -> [Bytes]
-    {
+    ///
+    /// - Parameter start: the resources that were last written up to this revision may be left out.
+    package func keys(
+        of type: String, naming names: Set<String>, orLinkingTo others: [Bytes] = [],
+        writtenAfter start: Revision = .none
+    ) throws -> [Bytes] {
         let targets: [Bytes] = names.map(Self.patientKey) + others
         var filters: [TermFilter] = targets.flatMap(terms(linkingTo:)).map {
             .exact($0, isExact: false)
@@ -90,7 +94,9 @@ extension SearchView {
                     }
             }, filters: filters)
         // The terms for links belong to no type.
-        var found: [Bytes] = try findAll(type, [naming, .inOwnPartition]).map(\.key).filter {
+        let recent = Criterion.within(.first(of: start.next) ..< .first(of: Revision(.max)))
+        var found: [Bytes] = try findAll(type, [naming, recent, .inOwnPartition]).map(\.key).filter
+        {
             ResourceKey($0)?.type == type
         }
         if type == "Patient" { found += names.map(Self.patientKey) }

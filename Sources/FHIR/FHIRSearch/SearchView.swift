@@ -96,6 +96,12 @@ package final class SearchView {
     /// For the audit log: by reference parameter, the patients that all of its chains matched, where those were few.
     package internal(set) var chainedPatients: [String: Set<String>] = [:]
 
+    /// For a reader of changes: the remains of resources that were erased after the view's state. They keep the
+    /// resources that they linked to in their records.
+    package var erased: [Bytes: [Resource]] = [:]
+    /// By key prefix, and then by the key of a patient or of a link's target.
+    var unindexedByTarget: [Bytes: [Bytes: [Hit]]] = [:]
+
     /// A view has one or two.
     var patientRecordsByBase: [PatientRecords] = []
     /// By type and key.

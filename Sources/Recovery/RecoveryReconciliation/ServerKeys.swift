@@ -13,7 +13,7 @@ package enum ServerKeys {
         [
             "$also/", "$at/", "$binary/", "$exceptions/", "$export/", "$fence/", "$identity/",
             "$merged/",
-            "$erased/", "$nhs-numbers/",
+            "$erased/", "$label/", "$nhs-numbers/",
             "$nominations/", "$owner/",
             "$recent/", "$removing/", "$request/", "$revoked/", "$spent/", "$subscription/",
         ].map { Bytes($0.utf8) } + [holdPrefix]

@@ -548,6 +548,25 @@ import Testing
         }
     }
 
+    @Test func anErasureThatIsCutShortKeepsTheLabel() async throws {
+        try await withLetters(["a"], nil) { admin, _ in
+            let (store, key) = (admin.service, Array("$binary/a".utf8))
+            @Sendable func failOnceErased() {
+                guard (try? store.reader().record(key)) != nil else {
+                    return store.fail(.unavailable(reason: "a crash"))
+                }
+                store.beforeRead.withLock { $0 = { failOnceErased() } }
+            }
+            failOnceErased()
+            try await admin.with("spine/expunge").expect("503 POST Binary/a/$expunge")
+            #expect(try store.reader().record(key) == nil)
+            try await admin.store("Binary/a \(Self.filed)")
+            try await admin.with("user/*.rs").expect("403 GET Binary/a")
+            try await admin.expect("200 POST Binary/a/$unprotect")
+            try await admin.with("user/*.rs").expect("200 GET Binary/a")
+        }
+    }
+
     @Test func theHeaderCountsBesideAResource() async throws {
         try await withLetters(["a"], nil) { admin, _ in
             let header: String = "X-Security-Context:DocumentReference/a"
@@ -635,7 +654,7 @@ extension FHIRClient {
     }
 
     /// - Returns: false if there was nothing to do.
-    fileprivate func migrateBinaries() async throws -> Bool {
+    func migrateBinaries() async throws -> Bool {
         var hasMigrated: Bool = false
         for (records, settings) in replicas.reversed()
         where try await BinaryMigration(records: records, settings: settings.database).step() {

@@ -185,6 +185,40 @@ extension FHIRClient {
         }
     }
 
+    @Test(arguments: bases, ["category=drug", "status=active"])
+    func anErasureUnderAFilteredScopeIsARemovalOrAnError(partitions: Int?, filter: String)
+        async throws
+    {
+        try await withHooks(partitions) { fhir, _ in
+            try await fhir.flag("seen", of: "ada", ",'category':[{'coding':[{'code':'drug'}]}]")
+            try await fhir.flag("hidden", of: "ada")
+            let client: FHIRClient = fhir.with("user/Flag.rs?\(filter) user/Subscription.cu")
+            var leaders = try await client.follow("Flag")
+            try await fhir.with("spine/expunge").expect(
+                "200 POST Flag/seen/$expunge\n200 POST Flag/hidden/$expunge")
+            let isKnown: Bool = filter == "category=drug"
+            #expect(try await leaders.told() == (isKnown ? ["DELETE seen"] : []))
+            let error: String? = try await fhir.get("Subscription/s").body["error"]?.string
+            #expect(error?.contains("has been erased") == (isKnown ? nil : true))
+        }
+    }
+
+    @Test(arguments: bases) func anErasureInTheMiddleOfAChainIsAnError(partitions: Int?)
+        async throws
+    {
+        try await withHooks(partitions) { fhir, _ in
+            try await fhir.store(
+                "Organization/o 'name':'Ward'\nPatient/ada 'managingOrganization':{'reference':'Organization/o'}"
+            )
+            try await fhir.flag("f", of: "ada")
+            var leaders = try await fhir.follow("Flag?patient.organization.name=Ward")
+            try await fhir.with("spine/expunge").expect("200 POST Organization/o/$expunge")
+            #expect(try await leaders.told() == [])
+            let error: String? = try await fhir.get("Subscription/s").body["error"]?.string
+            #expect(error?.contains("Catch up") == true)
+        }
+    }
+
     @Test func aSubscriberFarBehindIsJudgedByTheNumbersOfItsTime() async throws {
         try await withHooks(nil) { fhir, _ in
             let number = "{'system':'https://fhir.nhs.uk/Id/nhs-number','value':'9990000018'}"

@@ -19,6 +19,7 @@ final class TestRecordService: RecordService {
         var index = LogIndex.zero
         var executed = 0
         var readRounds = 0
+        var reads = 0
         var failures: [RecordServiceError] = []
         var interference: [@Sendable (TestRecordService) -> Void] = []
         var lastTxn: TxnRequest?
@@ -125,6 +126,8 @@ final class TestRecordService: RecordService {
 
     /// Reads that would have needed a round to the leader.
     var readRounds: Int { state.withLock { $0.readRounds } }
+    /// Reads of any kind: runs of views, and lookups.
+    var reads: Int { state.withLock { $0.reads } }
     /// Commands applied.
     var executed: Int { state.withLock { $0.executed } }
     var lastTxn: TxnRequest? { state.withLock { $0.lastTxn } }
@@ -226,6 +229,7 @@ final class TestRecordService: RecordService {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
         await beforeRead.withLock { $0.take() }?()
+        state.withLock { $0.reads += 1 }
         return try await waitingForLocks { () throws(RecordServiceError) in
             try read(isRound: linearizable) { plain throws(RecordReadFailure) in
                 var reader = plain

@@ -58,6 +58,28 @@ package struct ChangePlace: Sendable {
         var time: Int = 0
         /// The times of the changes of identities that changed again.
         var interim: [Int] = []
+        /// The remains of the resources that were erased in the span, in any partition, if their links matter.
+        var erased: [Bytes: [Resource]] = [:]
+        /// The resources that those may have made a part of a record.
+        var orphans: Set<Bytes> = []
+        /// For listed patients: in the span's first states, and then at its end.
+        var records: [(point: ChangePoint, records: ChangeSelection.Records)] = []
+        /// The only written resources that can concern the follower; nil for all.
+        var written: Set<Bytes>?
+
+        /// A state within the span takes the linked resources from one of its ends.
+        func records(at point: ChangePoint?, isBefore: Bool) -> ChangeSelection.Records? {
+            records.first { $0.point == point }?.records
+                ?? (isBefore ? records.first : records.last).map {
+                    .init(linked: $0.records.linked)
+                }
+        }
+
+        var keyCount: Int {
+            records.reduce(keys.count + erased.count + orphans.count + (written?.count ?? 0)) {
+                $0 + $1.records.linked.count + ($1.records.ids?.count ?? 0)
+            }
+        }
     }
 
     /// No transaction has this many changes.

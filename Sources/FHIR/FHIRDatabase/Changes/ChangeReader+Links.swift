@@ -8,26 +8,39 @@ import RecordStore
 extension ChangeReader {
     /// Of one span, each. With more, the follower must search again.
     private static let linkChangesMax: Int = 200_000
-    private static let relinkedMax: Int = 200_000
+    static let relinkedMax: Int = 200_000
     /// The states within a span that are compared beside its ends.
     private static let interimMax: Int = 16
-    private static let namesPerView: Int = 50
 
-    private struct Needs: Sendable {
+    struct Needs: Sendable {
         var interest: LinkInterest
         var followsRegistry: Bool
+        /// The types that the selection or the scopes take for being in a record.
+        var linked: [String]
+        /// Those of them whose whole selection is compared.
         var comparesAll: [String]
+        /// The patients to whose records the scopes confine those.
+        var patients: Set<String>?
     }
 
     private func needs(_ judge: ChangeJudge) throws -> Needs {
         let view: SearchView = judge.view
-        let shared: [String] = selection.types.filter {
+        let confined: [String] = selection.types.filter {
             RecordTypes.isLinked($0) && view.isConfined($0)
         }
-        return Needs(
+        let isListed: Bool = selection.listed != nil
+        let linked: [String] = Set(selection.linked + confined).sorted()
+        var needs = Needs(
             interest: try judge.interest(),
-            followsRegistry: try view.patientRecords.followsRegistry(),
-            comparesAll: selection.comparesAll + shared)
+            followsRegistry: try view.patientRecords.followsRegistry(), linked: linked,
+            comparesAll: isListed ? [] : selection.followsWrites ? confined : linked,
+            patients: view.confiningPatients(of: linked))
+        needs.interest.followsBinaries =
+            selection.types.contains("Binary") && view.screensByPatient("Binary") && !isListed
+            && !needs.comparesAll.contains("Binary")
+        needs.interest.followsErasures = !linked.isEmpty || needs.interest.followsBinaries
+        needs.interest.followsWrites = selection.followsWrites
+        return needs
     }
 
     /// Ends a new span at the present.
@@ -87,112 +100,129 @@ extension ChangeReader {
                 try before.cut(of: partition.number, $0.view.reader).lastRevision <= .initial
             )
         }
-        guard !isNew else { return ChangePlace.Relinked() }
-        let changes: [LinkChange] = try await changes(needs, between: before, and: after)
-        // A few people's records are compared whole, which costs less than following everybody's links.
-        let few: Set<String>? = selection.listed.flatMap {
-            $0.count <= Self.namesPerView ? $0 : nil
+        let changes: [LinkChange] =
+            isNew ? [] : try await changes(needs, between: before, and: after)
+        var reader: ChangeReader = self
+        reader.span.time = changes.map(\.time).max() ?? 0
+        let people: Set<String>? = try await reader.findPeople(
+            needs, through: changes, in: (isNew ? [] : starts(at: before)) + [after])
+        try await reader.followErasures(needs, changes, of: people, at: before)
+        var keys: Set<Bytes> = reader.span.orphans
+        var followed: [LinkChange] = changes.filter { !$0.names.isEmpty }
+        var names = Set(followed.flatMap(\.names))
+        if selection.listed != nil, let people {
+            keys.formUnion(try await reader.walkRecords(needs))
+            // Another person's protection can change what is shown of a record. The smaller side is looked up.
+            if !needs.interest.followsProtection || names.count > people.count {
+                let isAffected: Bool =
+                    needs.interest.followsProtection && !names.isSubset(of: people)
+                followed = followed.filter { !people.isDisjoint(with: $0.names) }
+                names = isAffected ? people : Set(followed.flatMap(\.names))
+            }
+            let ends: [Set<String>] = reader.span.records.map { $0.records.ids ?? [] }
+            for earlier in ends {
+                names.formUnion(earlier.symmetricDifference(ends[ends.count - 1]))
+            }
+            reader.span.written = try await reader.written(naming: people, before, after)
         }
-        var followed: [LinkChange] = changes
-        if let few, !changes.isEmpty {
-            followed = try await self.changes(changes, concerning: few, at: after)
-        }
+        guard !isNew else { return reader.span }
         let isChained: Bool = !needs.interest.guards.isEmpty
         let whole: [String] =
             changes.contains { $0.meetsGuard || isChained && $0.isOfIdentity }
             ? selection.types : needs.comparesAll
-        let isQuiet: Bool = changes.isEmpty && whole.isEmpty && selection.patients.isEmpty
-        // An export may ask for every type, of which a partition has few.
-        let types: [String] =
-            try await isQuiet || selection.types.count == 1
-            ? selection.types : storedTypes(at: after)
-        var keys: Set<Bytes> = []
-        func add(_ found: [Bytes]) throws {
+        let isQuiet: Bool = changes.isEmpty && whole.isEmpty && names.isEmpty
+        let types: [String] = isQuiet ? [] : try await stored(selection.types, at: after)
+        func add(_ found: some Sequence<Bytes>) throws {
             keys.formUnion(found)
             guard keys.count <= Self.relinkedMax else { throw Self.tooManyLinks }
         }
         for type in Set(whole).intersection(types) {
-            let ends: [Set<Bytes>] = try await [
-                matches(of: type, at: before, isBefore: true), matches(of: type, at: after),
-            ]
-            try add(Array(ends[0].symmetricDifference(ends[1])))
+            let first: Set<Bytes> = try await reader.matches(of: type, at: before, isBefore: true)
+            try await add(first.symmetricDifference(reader.matches(of: type, at: after)))
         }
-        if few != nil, followed.count < changes.count {
-            for (point, isBefore) in [(before, true), (after, false)] {
-                try await add(
-                    judge(at: point, isBefore: isBefore) { judge in
-                        try types.flatMap {
-                            try judge.searches(of: $0).flatMap { try $0.ownKeys() }
-                        }
-                    })
-            }
+        try add(changes.flatMap(\.targets))
+        for point in selection.followsWrites ? [before, after] : [] {
+            let written: [LinkChange] = changes.filter { $0.isOfFiling || !$0.targets.isEmpty }
+            try await add(
+                inBatches(written, of: 1_000, at: point) { some, view in
+                    try view.patientRecords.keys(
+                        reachedFrom: some.flatMap(\.targets),
+                        orFiledThrough: some.filter(\.isOfFiling).map(\.key))
+                }.joined())
         }
-        let names: Set<String> = selection.patients.union(followed.flatMap(\.names))
-        let erased: [Bytes] = changes.filter { $0.isErasure && $0.meetsGuard }.map(\.key)
-        try await add(self.keys(of: types, naming: names, orLinkingTo: erased, at: after))
+        let erased: [LinkChange] = changes.filter { $0.isErasure && $0.meetsGuard }
+        guard erased.allSatisfy({ selection.canTrace(erased: $0.remains) }) else {
+            throw ChangeWalk.untraceable
+        }
+        try await add(self.keys(of: types, naming: names, at: after))
+        try await add(
+            inBatches(erased.map(\.key), at: after) { some, view in
+                try types.flatMap { try view.keys(of: $0, naming: [], orLinkingTo: some) }
+            }.joined())
+        let sources: [Resource] = erased.flatMap(\.remains).filter { $0.key.type != "Patient" }
         let doubtful: [Bytes] = try await self.keys(
-            of: types, naming: Set(changes.flatMap(\.erasedFrom)), orLinkingTo: [], at: after)
-        let marked: [Bytes] = changes.filter(\.isOfMark).map(\.key).filter {
-            selection.types.contains(ResourceKey($0)?.type ?? "")
-        }
+            of: types, naming: Set(sources.flatMap(\.mentioned)), at: after)
+        var marked: [Bytes] = changes.filter(\.isOfMark).map(\.key)
+        // No state shows any more that an erased opt-out withheld a summary.
+        let consents = followed.filter { $0.isErasure && $0.key.starts(with: "Consent/".utf8) }
+        marked += try await self.keys(of: types, naming: Set(consents.flatMap(\.names)), at: after)
+            .filter { $0.starts(with: partition.db.services.rules.summaryPrefix.utf8) }
         try add(doubtful + marked)
         let interim: [Int] = Dictionary(grouping: followed.filter(\.isOfIdentity), by: \.key).values
             .flatMap { $0.dropLast().map(\.time) }
-        return ChangePlace.Relinked(
-            keys: keys.sorted { $0.lexicographicallyPrecedes($1) },
-            marked: Set(marked), doubtful: Set(doubtful), time: changes.map(\.time).max() ?? 0,
-            interim: Array(Set(interim).sorted().prefix(Self.interimMax)))
+        var found: ChangePlace.Relinked = reader.span
+        let selected = Set(selection.types)
+        found.keys = keys.filter { selected.contains(ResourceKey($0)?.type ?? "") }.sorted {
+            $0.lexicographicallyPrecedes($1)
+        }
+        (found.marked, found.doubtful) = (Set(marked), Set(doubtful))
+        found.interim = Array(Set(interim).sorted().prefix(Self.interimMax))
+        return found
     }
 
-    /// The changes that name one of the people, or somebody whom another of those changes names.
-    private func changes(_ all: [LinkChange], concerning people: Set<String>, at point: ChangePoint)
-        async throws -> [LinkChange]
-    {
-        var names: Set<String> = try await judge(at: point) { judge in
-            try judge.view.asServer(.patientLookup) { try judge.view.names(ofPeople: people) }
-        }
-        while true {
-            let found: [LinkChange] = all.filter { $0.names.contains(where: names.contains) }
-            let count: Int = names.count
-            names.formUnion(found.flatMap(\.names))
-            if names.count == count { return found }
-        }
-    }
-
-    /// The selected types of which the partition has a resource in a state.
-    private func storedTypes(at point: ChangePoint) async throws -> [String] {
-        try await judge(at: point) { judge in
-            try judge.view.asServer(.patientLookup) {
-                try selection.types.filter {
-                    try !judge.view.find($0, [.inOwnPartition], limit: 1, workMax: .max).hits
-                        .isEmpty
+    /// Runs `body` as the server for some items at a time, and for fewer if that costs too much.
+    func inBatches<Item: Sendable, Value: Sendable>(
+        _ items: [Item], of most: Int = 50, at point: ChangePoint, asCaller: Bool = false,
+        _ body: @escaping @Sendable ([Item], SearchView) throws -> Value
+    ) async throws -> [Value] {
+        var (rest, size, found): (ArraySlice<Item>, Int, [Value]) = (items[...], most, [])
+        while !rest.isEmpty {
+            let some = Array(rest.prefix(size))
+            do throws(FHIRFailure) {
+                let value: Value = try await judge(at: point) { judge in
+                    let view: SearchView = judge.view
+                    return try asCaller
+                        ? body(some, view) : view.asServer(.patientLookup) { try body(some, view) }
                 }
-            }
-        }
-    }
-
-    private func keys(
-        of types: [String], naming all: Set<String>, orLinkingTo targets: [Bytes],
-        at point: ChangePoint
-    )
-        async throws -> [Bytes]
-    {
-        var (names, erased, found) = (all.sorted()[...], targets[...], [Bytes]())
-        while !names.isEmpty || !erased.isEmpty {
-            let (some, gone) = (names.prefix(Self.namesPerView), erased.prefix(Self.namesPerView))
-            (names, erased) = (names.dropFirst(some.count), erased.dropFirst(gone.count))
-            found += try await judge(at: point) { judge -> [Bytes] in
-                let view: SearchView = judge.view
-                return try view.asServer(.patientLookup) {
-                    let people: Set<String> = try view.names(ofPeople: some)
-                    return try types.flatMap {
-                        try view.keys(of: $0, naming: people, orLinkingTo: Array(gone))
-                    }
+                found.append(value)
+                rest = rest.dropFirst(size)
+            } catch {
+                guard error.code == .tooCostly, error.kind != .noLongerKept, some.count > 1 else {
+                    throw error
                 }
+                size = some.count / 2
             }
-            guard found.count <= Self.relinkedMax else { throw Self.tooManyLinks }
         }
         return found
+    }
+
+    /// Those of the types of which the partition has a resource in a state. An export may ask for every type.
+    func stored(_ types: [String], at point: ChangePoint) async throws -> [String] {
+        guard types.count > 1 else { return types }
+        return try await inBatches(types, of: types.count, at: point) { some, view in
+            try some.filter {
+                try !view.find($0, [.inOwnPartition], limit: 1, workMax: .max).hits.isEmpty
+            }
+        }.flatMap(\.self)
+    }
+
+    private func keys(of types: [String], naming all: Set<String>, at point: ChangePoint)
+        async throws -> [Bytes]
+    {
+        try await inBatches(all.sorted(), at: point) { some, view in
+            let people: Set<String> = try view.names(ofPeople: some)
+            return try types.flatMap { try view.keys(of: $0, naming: people) }
+        }.flatMap(\.self)
     }
 
     private func matches(of type: String, at point: ChangePoint, isBefore: Bool = false)
@@ -215,7 +245,10 @@ extension ChangeReader {
             while true {
                 let reply: LinkCall.Reply = try await partition.send(call, to: source)
                 changes += reply.changes.filter { !$0.isOfMark || source == partition.number }
-                guard changes.count <= Self.linkChangesMax else { throw Self.tooManyLinks }
+                let most: Int =
+                    selection.followsWrites
+                    ? partition.db.limits.search.changesMax : Self.linkChangesMax
+                guard changes.count <= most else { throw Self.tooManyLinks }
                 guard let next = reply.next else { return reply.partitions }
                 call.position = next
             }
@@ -227,7 +260,7 @@ extension ChangeReader {
         return changes
     }
 
-    private static var tooManyLinks: FHIRFailure {
+    static var tooManyLinks: FHIRFailure {
         FHIRFailure(
             .noLongerKept, .tooCostly,
             "Too many identities, or resources that the criteria depend on, have changed since that time"

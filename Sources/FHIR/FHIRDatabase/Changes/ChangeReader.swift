@@ -11,6 +11,7 @@ import RecordStore
 /// 1. A copy of the selection at a span's start, with the span's changes applied, is the selection at its end.
 /// 2. Content is returned only if the caller may also see it now. Whatever hides it is a change in a later span.
 /// 3. A removal names only a resource that the caller could see, and looks the same for every cause.
+/// 4. If an erasure has left too little to keep the others, the read fails.
 package struct ChangeReader: Sendable {
     package struct Change: Sendable {
         package let position: VersionPosition
@@ -46,6 +47,8 @@ package struct ChangeReader: Sendable {
         var earlier: Resource?
         /// What is left of erased versions.
         var remains: [Resource] = []
+        /// One of those may have been selected, and nothing tells whether the caller could see it.
+        var isUntraceable = false
         /// The follower may have this version.
         var seen: Resource?
         /// The caller could see this version, which may have matched through a link that has been erased since.
@@ -67,6 +70,8 @@ package struct ChangeReader: Sendable {
     package var isNet = false
     /// Otherwise a new span asks the other partitions and the registry only if a selected type has been written.
     package var looksElsewhere = true
+    /// What is known so far of the span that is being read.
+    var span = ChangePlace.Relinked()
 
     /// - Parameter audience: for a partition that the server reads on a caller's behalf. Each view needs its own.
     package init(
@@ -79,7 +84,7 @@ package struct ChangeReader: Sendable {
 
     /// The next changes, at a bounded cost. There may be none although the end has not been reached.
     ///
-    /// - Throws: `noLongerKept` if the history that it needs is gone, or too long.
+    /// - Throws: `noLongerKept` if the history that it needs is gone, erased or too long.
     package func read(from start: ChangePlace, limit: Int) async throws(FHIRFailure) -> Page {
         do {
             var (place, hasSkipped): (ChangePlace, Bool) = (start, false)
@@ -90,7 +95,9 @@ package struct ChangeReader: Sendable {
                     (place, hasSkipped) = (page.next, true)
                 } catch {
                     // A restore or a move may have taken the span's end away.
-                    guard !start.isLast, FHIRFailure(wrapping: error).kind == .noLongerKept else {
+                    let failure = FHIRFailure(wrapping: error)
+                    guard !start.isLast, failure.kind == .noLongerKept, failure.code != .deleted
+                    else {
                         throw error
                     }
                 }
@@ -116,13 +123,53 @@ package struct ChangeReader: Sendable {
         return Page(next: place, isAtEnd: true)
     }
 
+    /// The states in which a follower may have started.
+    func starts(at before: ChangePoint) -> [ChangePoint] {
+        let mayBeSkewed: Bool = before.time != nil && RemoteRegistry(partition.db) != nil
+        return [before] + (mayBeSkewed ? [before.allowingSkew] : [])
+    }
+
+    /// Fails now if a later read of a net reader would, because of an erasure.
+    func checkErasures(from start: ChangePlace) async throws {
+        guard let after: ChangePoint = start.after else { return }
+        let first: Revision? = try await judge(at: after) { judge in
+            let view: SearchView = judge.view
+            return try selection.types.contains { view.isConfined($0) || view.screensByPatient($0) }
+                ? start.before.cut(of: partition.number, view.reader).revision : nil
+        }
+        guard let first else { return }
+        var page = Page(next: start)
+        page.next.relinked?.keys = []
+        let erased: Set<Bytes> = try await keys(after: first, through: after) { _ in
+            false
+        } where: { _, _, _ in
+            false
+        }
+        page.next.relinked?.written = erased
+        while !erased.isEmpty, !page.isAtEnd {
+            page = try await read(from: page.next, limit: Self.examinedMin)
+        }
+    }
+
     private func read(from start: ChangePlace, to after: ChangePoint, limit: Int) async throws
         -> Page
     {
+        var (place, reader): (ChangePlace, ChangeReader) = (start, self)
+        // Otherwise the writes need not wait for the links of other partitions.
+        if place.relinked == nil,
+            selection.listed != nil || selection.types.contains(where: RecordTypes.isLinked)
+        {
+            place.relinked = try await relinked(between: place.before, and: after)
+        }
+        reader.span = place.relinked ?? span
+        return try await reader.readWithinSpan(from: place, to: after, limit: limit)
+    }
+
+    private func readWithinSpan(from start: ChangePlace, to after: ChangePoint, limit: Int)
+        async throws -> Page
+    {
         var place: ChangePlace = start
-        let mayBeSkewed: Bool = start.before.time != nil && RemoteRegistry(partition.db) != nil
-        let starts: [ChangePoint] =
-            [start.before] + (mayBeSkewed ? [start.before.allowingSkew] : [])
+        let starts: [ChangePoint] = starts(at: start.before)
         if !place.isRelinking {
             let (written, next): ([Candidate], VersionPosition) = try await judge(at: after) {
                 try self.written(from: start, limit: limit, $0)
@@ -169,7 +216,10 @@ package struct ChangeReader: Sendable {
         }
         return try await ViewRunner(replica).run(options) { view in
             if let audience { view.narrow(to: try audience()) }
-            return try body(ChangeJudge(selection, isBefore: isBefore, in: view))
+            return try body(
+                ChangeJudge(
+                    selection, span.records(at: point, isBefore: isBefore), isBefore: isBefore,
+                    in: view))
         }.value
     }
 
@@ -184,6 +234,7 @@ package struct ChangeReader: Sendable {
         let types = Set(selection.types)
         var walk = try ChangeWalk(from: first, in: view, writesMax: max(Self.examinedMin, limit)) {
             $0.position.revision > start.revision(of: $0.key)
+                && span.written?.contains($0.key) != false
                 && ResourceKey($0.key).map { types.contains($0.type) } == true
         }
         var (found, settled): ([Candidate], Int) = ([], 0)
@@ -200,7 +251,8 @@ package struct ChangeReader: Sendable {
             } else {
                 let older: [RecordVersion] = try ChangeWalk.versions(
                     before: change, limit: isNet ? Self.versionsMax : 1, in: view)
-                try recall(&one, version.isExpunge ? [version] : older, since: start, judge)
+                let own: [RecordVersion] = version.isExpunge ? [version] : []
+                try recall(&one, own + older, since: start, judge)
             }
             if one.isSettled || one.earlier != nil || !one.remains.isEmpty { found.append(one) }
             settled += one.isSettled ? 1 : 0
@@ -227,14 +279,23 @@ package struct ChangeReader: Sendable {
             let isErased: Bool =
                 version.isExpunge && isInSpan && (isNet || version.position == one.position)
             if isErased || version.content?.matchesChecksum == false {
-                one.remains = try ErasureNote.remains(of: version, in: reader)
-                one.seen = try one.remains.first(where: judge.mayHaveSelected)
+                one.remains += try ErasureNote.remains(of: version, in: reader)
+                try judgeRemains(of: &one, judge)
             } else if !isInSpan {
                 one.earlier = Resource(version: version)
             } else if let stored = Resource(version: version) {
                 one.seen = try judge.selected(stored)
             }
             guard isInSpan else { return }
+        }
+    }
+
+    private func judgeRemains(of one: inout Candidate, _ judge: ChangeJudge) throws {
+        for remains in one.remains where one.seen == nil {
+            let verdict: Bool? = try judge.mayHaveSelected(
+                remains, mayHaveMatched: span.orphans.contains(one.key))
+            if verdict == true { one.seen = remains }
+            if verdict == nil { one.isUntraceable = true }
         }
     }
 
@@ -285,8 +346,11 @@ package struct ChangeReader: Sendable {
             }
             guard all.contains(where: isOpen) else { continue }
             all = try await judge(at: state, isBefore: true) { [all] judge in
-                try all.map { isOpen($0) ? try Self.compared($0, judge) : $0 }
+                try all.map { isOpen($0) ? try compared($0, judge) : $0 }
             }
+        }
+        guard !all.contains(where: { $0.isUntraceable && !$0.isSettled }) else {
+            throw ChangeWalk.untraceable
         }
         let open: [Candidate] = all.filter { $0.isSettled || $0.unmatched != nil }
         guard !open.isEmpty else { return [] }
@@ -295,11 +359,16 @@ package struct ChangeReader: Sendable {
         }
     }
 
-    private static func compared(_ given: Candidate, _ judge: ChangeJudge) throws -> Candidate {
+    private func compared(_ given: Candidate, _ judge: ChangeJudge) throws -> Candidate {
         var one: Candidate = given
-        one.seen = try one.remains.first(where: judge.mayHaveSelected)
+        // An erased link may be newer than the follower's copy, so it is a reason to remove, but none not to send.
+        judge.view.erased = one.present == nil ? span.erased : [:]
+        one.seen = nil
+        try judgeRemains(of: &one, judge)
         switch try one.earlier.map({ try judge.verdict(on: $0) }) {
         case .selected(let shown)?: one.seen = shown
+        case .unmatched? where one.present == nil && span.orphans.contains(one.key):
+            one.seen = one.earlier
         case .unmatched?:
             if one.present == nil, try !judge.interest().guards.isEmpty {
                 one.unmatched = one.earlier

@@ -5,12 +5,21 @@ import RecordModel
 
 /// The resources that a follower keeps a copy of. The caller's scopes and the record policy apply beside it.
 package struct ChangeSelection: Sendable {
-    package struct Question: Hashable, Sendable {
+    /// The listed patients' records in one state.
+    struct Records: Sendable {
+        /// nil if they are not known for this state.
+        var ids: Set<String>?
+        /// The partition's resources of linked types.
+        var linked: Set<Bytes> = []
+    }
+
+    package struct Question: Sendable {
         package let type: String
         /// The view is of an earlier state than the span's end.
         package let isBefore: Bool
         /// Only the resource's id and its references to patients are known, so other filters must be left out.
         package let isErased: Bool
+        let records: Records?
     }
 
     /// A resource is selected if one of the searches matches it.
@@ -18,18 +27,41 @@ package struct ChangeSelection: Sendable {
 
     let types: [String]
     let searches: Searches
-    /// The patients who have joined or left the selection other than by a merge.
-    package var patients: Set<String> = []
-    /// The ids of all the patients whose records are selected, if it lists them.
-    var listed: Set<String>?
-    /// The types whose whole selection is compared, because a write to any resource can change it.
-    package var comparesAll: [String] = []
-    /// The types whose erasures are reported although the policy may have withheld the resource, if the scopes cover the
-    /// whole type. The searches must not reveal whose it was.
-    var namesErased: Set<String> = []
+    /// The names of the searches' filters, by type.
+    private let filters: [String: [String]]
+    /// Finds the ids of all the patients whose records are selected, if it lists them.
+    var listed: (@Sendable (SearchView, _ isBefore: Bool) throws -> Set<String>)?
+    /// The types that are selected for being in a record, which a write to another resource can change.
+    var linked: [String] = []
+    /// Those are too many to compare all of them, so the links of the written resources are followed.
+    var followsWrites = false
 
-    package init(types: [String], searches: @escaping Searches) {
-        (self.types, self.searches) = (types, searches)
+    package init(types: [String], filters: [String: [String]], searches: @escaping Searches) {
+        (self.types, self.filters, self.searches) = (types, filters, searches)
+    }
+
+    /// Whether the resources that may have matched through an erased one link to it, or are in its patients' records.
+    func canTrace(erased remains: [Resource]) -> Bool {
+        filters.allSatisfy { type, names in
+            names.allSatisfy { name in
+                let reverse: Int = name.split(separator: ":").count { $0.hasSuffix("_has") }
+                let isOpaque: Bool =
+                    ["_list", "_filter"].contains(name) || name.hasSuffix(":below")
+                    || name.hasSuffix(":above") || reverse + name.count { $0 == "." } > 1
+                return !isOpaque
+                    && (reverse == 0
+                        || !RecordTypes.isLinked(type) && RecordTypes.filed.contains(type)
+                            && remains.allSatisfy { !$0.mentioned.isEmpty })
+            }
+        }
+    }
+}
+
+extension Resource {
+    /// The ids and NHS numbers of the patients that it names.
+    var mentioned: Set<String> {
+        let mentions = PatientMentions(in: tree)
+        return mentions.ids.union(mentions.numbers)
     }
 }
 
@@ -46,17 +78,24 @@ final class ChangeJudge {
     let view: SearchView
     private let selection: ChangeSelection
     private let isBefore: Bool
-    private var compiled: [ChangeSelection.Question: [Search]] = [:]
+    private let records: ChangeSelection.Records?
+    /// By whether the resource is erased, and by type.
+    private var compiled: [Bool: [String: [Search]]] = [:]
 
-    init(_ selection: ChangeSelection, isBefore: Bool, in view: SearchView) {
-        (self.selection, self.isBefore, self.view) = (selection, isBefore, view)
+    init(
+        _ selection: ChangeSelection, _ records: ChangeSelection.Records?, isBefore: Bool,
+        in view: SearchView
+    ) {
+        (self.selection, self.records) = (selection, records)
+        (self.isBefore, self.view) = (isBefore, view)
     }
 
     func searches(of type: String, isErased: Bool = false) throws -> [Search] {
-        let question = ChangeSelection.Question(type: type, isBefore: isBefore, isErased: isErased)
-        if let known = compiled[question] { return known }
+        if let known = compiled[isErased]?[type] { return known }
+        let question = ChangeSelection.Question(
+            type: type, isBefore: isBefore, isErased: isErased, records: records)
         let made: [Search] = try view.allowingUnindexed { try selection.searches(question, view) }
-        compiled[question] = made
+        compiled[isErased, default: [:]][type] = made
         return made
     }
 
@@ -77,15 +116,17 @@ final class ChangeJudge {
         return shown
     }
 
-    /// Whether the caller may have a copy of an erased resource, by what remains of one of its versions.
-    func mayHaveSelected(_ remains: Resource) throws -> Bool {
+    /// Whether the caller could see an erased version, and may have a copy of it; nil if that cannot be known.
+    ///
+    /// - Parameter mayHaveMatched: through something else that has been erased.
+    func mayHaveSelected(_ remains: Resource, mayHaveMatched: Bool) throws -> Bool? {
         let type: String = remains.key.type
-        return try
-            (selection.namesErased.contains(type) && !view.isConfined(type)
-            || view.showsErased(remains))
-            && searches(of: type, isErased: true).contains {
-                try $0.wouldMatch(remains)
-            }
+        guard
+            try mayHaveMatched || remains.isLost && type != "Patient"
+                || searches(of: type, isErased: true).contains(where: { try $0.wouldMatch(remains) }
+                )
+        else { return false }
+        return try view.showsErased(remains)
     }
 
     /// The changes that can move a resource into or out of the selection without writing it.

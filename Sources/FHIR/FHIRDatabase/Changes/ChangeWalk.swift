@@ -74,6 +74,12 @@ package struct ChangeWalk {
         ).versions
     }
 
+    static var untraceable: FHIRFailure {
+        FHIRFailure(
+            .noLongerKept, .deleted,
+            "A resource has been erased, and too little is left of it to tell what must be removed")
+    }
+
     static func erased(from revision: Revision) -> FHIRFailure {
         FHIRFailure(
             .noLongerKept, .incomplete,

@@ -12,8 +12,15 @@ struct LinkInterest: WireValue {
     /// Restrictions and opt-outs, which merges pass on.
     var followsProtection = false
     var guards: [DerivedGuard] = []
+    /// The protection of Binaries.
+    var followsBinaries = false
+    /// The erasures, and the writes, of the resources in records.
+    var followsErasures = false
+    var followsWrites = false
 
-    var isEmpty: Bool { !followsNumbers && !followsProtection && guards.isEmpty }
+    var isEmpty: Bool {
+        !followsNumbers && !followsProtection && guards.isEmpty && !followsErasures
+    }
 }
 
 /// One such write.
@@ -27,10 +34,23 @@ struct LinkChange: WireValue {
     var isOfIdentity = false
     var meetsGuard = false
     var isErasure = false
-    /// The ids and NHS numbers of the patients of an erased resource that the criteria may have read.
-    var erasedFrom: [String] = []
+    /// The texts of an erased resource's remains.
+    var texts: [Bytes] = []
     /// The resource with this key has got or lost the mark of an undone merge.
     var isOfMark = false
+    /// The keys of the resources that may have entered or left a record, or whose protection has changed.
+    var targets: [Bytes] = []
+    /// It has entered or left all records, and so may a Binary or Provenance that is filed through it.
+    var isOfFiling = false
+
+    var remains: [Resource] {
+        let marker = RecordVersion(
+            key: key, modRevision: .initial, subRevision: 0,
+            timestamp: HybridTimestamp(microseconds: UInt64(clamping: time)), kind: .deletion)
+        return texts.compactMap { (try? JSONParser.parse($0))?.object }.compactMap {
+            Resource(remains: $0, of: marker)
+        }
+    }
 }
 
 /// Lists a partition's changes of links between two states, or else finds the end of a new span.
@@ -99,10 +119,19 @@ struct LinkCall: PartitionCall {
                 }
                 changes += 1
                 let revision: Revision = change.position.revision
-                guard concerns(change.key), revision > start.revision(of: change.key),
+                guard concerns(change), revision > start.revision(of: change.key),
                     revision <= end.revision(of: change.key)
                 else { continue }
                 writes += 1
+                if let binary: Bytes = Self.binary(protectedBy: change.key) {
+                    // Most are written together with their protection, and are then judged anyway.
+                    let last = try reader.history(of: binary, limit: 1, before: last.revision).first
+                    if last?.modRevision ?? .none <= start.revision(of: binary) {
+                        reply.changes.append(
+                            LinkChange(key: change.key, time: 0, targets: [binary]))
+                    }
+                    continue
+                }
                 if let found = try link(change, in: view) { reply.changes.append(found) }
             }
             return (reply, 0)
@@ -134,9 +163,21 @@ struct LinkCall: PartitionCall {
         return cut
     }
 
-    private func concerns(_ key: Bytes) -> Bool {
+    private static func binary(protectedBy key: Bytes) -> Bytes? {
+        let prefix: Bytes = BinaryProtection.prefix
+        return key.starts(with: prefix) ? Bytes("Binary/".utf8) + key.dropFirst(prefix.count) : nil
+    }
+
+    private func concerns(_ change: LoggedChange) -> Bool {
+        let key: Bytes = change.key
         if key.starts(with: Self.markPrefix) { return true }
         guard !interest.isEmpty else { return false }
+        if interest.followsBinaries, key.starts(with: BinaryProtection.prefix) { return true }
+        if interest.followsWrites || interest.followsErasures && change.isExpunge,
+            RecordTypes.all.contains(ResourceKey(key)?.type ?? "")
+        {
+            return true
+        }
         return key.starts(with: IdentityRecord.prefix) || key.starts(with: "Patient/".utf8)
             || interest.followsProtection && key.starts(with: "Consent/".utf8)
             || interest.guards.contains { key.starts(with: $0.keyPrefix) }
@@ -164,11 +205,17 @@ struct LinkCall: PartitionCall {
             change.key.starts(with: one.keyPrefix)
                 && (link.isErasure || both.contains { view.mayMeet(one, $0) })
         }
-        if link.isErasure, link.meetsGuard, key.type != "Patient" {
-            link.erasedFrom = try ErasureNote.remains(of: version, in: view.reader).flatMap {
-                let mentions = PatientMentions(in: $0.tree)
-                return mentions.ids.union(mentions.numbers)
+        let remains: [Resource] =
+            link.isErasure ? try ErasureNote.remains(of: version, in: view.reader) : []
+        link.texts = remains.map(\.record.value)
+        if interest.followsWrites, !link.isErasure {
+            let ends: [Set<Bytes>] = [old, new].map {
+                Set($0.map { Filing($0.tree).sharedLinks(localTo: nil) }?.map(\.key) ?? [])
             }
+            link.isOfFiling =
+                old?.mentioned.isEmpty != new?.mentioned.isEmpty || key.type == "Provenance"
+            link.targets = Array(
+                link.isOfFiling ? ends[0].union(ends[1]) : ends[0].symmetricDifference(ends[1]))
         }
         var names: Set<String> = []
         if key.type == "Patient" {
@@ -186,12 +233,12 @@ struct LinkCall: PartitionCall {
                 names.formUnion(both.compactMap { PatientIdentity.successor(of: $0.tree) })
             }
         } else if key.type == "Consent", interest.followsProtection {
-            let mentions: [PatientMentions] = both.map { PatientMentions(in: $0.tree) }
-            names = Set(mentions.flatMap { $0.ids.union($0.numbers) })
+            names = Set((both + remains).flatMap(\.mentioned))
             link.isOfIdentity = true
         }
         link.names = names.sorted()
-        return link.meetsGuard || !names.isEmpty ? link : nil
+        let isFollowed: Bool = link.isErasure || link.isOfFiling || !link.targets.isEmpty
+        return link.meetsGuard || !names.isEmpty || isFollowed ? link : nil
     }
 }
 
@@ -223,23 +270,30 @@ extension Resource {
 }
 
 extension LinkInterest {
-    func write(to wire: inout ByteWriter) { wire.put(followsNumbers, followsProtection, guards) }
+    func write(to wire: inout ByteWriter) {
+        wire.put(followsNumbers, followsProtection, guards)
+        wire.put(followsBinaries, followsErasures, followsWrites)
+    }
 
     init(from wire: inout ByteReader) throws {
         self.init()
         (followsNumbers, followsProtection, guards) = try (wire.take(), wire.take(), wire.take())
+        (followsBinaries, followsErasures) = try (wire.take(), wire.take())
+        followsWrites = try wire.take()
     }
 }
 
 extension LinkChange {
     func write(to wire: inout ByteWriter) {
-        wire.put(key, time, names, isOfIdentity, meetsGuard, isErasure, erasedFrom, isOfMark)
+        wire.put(key, time, names, isOfIdentity, meetsGuard, isErasure, texts, isOfMark)
+        wire.put(targets, isOfFiling)
     }
 
     init(from wire: inout ByteReader) throws {
         self.init(key: try wire.take(), time: try wire.take(), names: try wire.take())
         (isOfIdentity, meetsGuard, isErasure) = try (wire.take(), wire.take(), wire.take())
-        (erasedFrom, isOfMark) = try (wire.take(), wire.take())
+        (texts, isOfMark) = try (wire.take(), wire.take())
+        (targets, isOfFiling) = try (wire.take(), wire.take())
     }
 }
 

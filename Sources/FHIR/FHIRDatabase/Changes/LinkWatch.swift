@@ -78,7 +78,9 @@ extension Partition {
         (call.forwardTo, call.before, call.after) = (
             -source, given.before.ofRegistry, given.after?.ofRegistry
         )
-        call.interest.guards = []
+        call.interest = LinkInterest(
+            followsNumbers: given.interest.followsNumbers,
+            followsProtection: given.interest.followsProtection)
         return try await registry.send(call)
     }
 }

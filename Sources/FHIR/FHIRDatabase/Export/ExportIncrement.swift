@@ -3,6 +3,7 @@ import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
+import Synchronization
 
 /// One partition's part of an export with `_since`: the changes that bring a copy from that time up to the job's.
 struct ExportIncrement: Sendable {
@@ -19,7 +20,7 @@ struct ExportIncrement: Sendable {
         }
 
         /// Without those that merges add; nil for all patients.
-        func named(in view: SearchView, isBefore: Bool) throws -> Set<String>? {
+        private func named(in view: SearchView, isBefore: Bool) throws -> Set<String>? {
             guard let id = job.group else { return parameters.patients }
             let time: Int64? = isBefore ? parameters.since : Int64(clamping: job.time)
             let members: Set<String> =
@@ -42,6 +43,8 @@ struct ExportIncrement: Sendable {
     private let job: ExportJob
     private let parameters: ExportParameters
     private let reader: ChangeReader
+    /// In the partition's `SpanCache`.
+    private let name: String
     private var place: ChangePlace
     private(set) var isFinished = false
 
@@ -50,7 +53,7 @@ struct ExportIncrement: Sendable {
     /// - Parameter start: a `position` of an earlier one for the same types.
     init(
         _ job: ExportJob, types: [String], in partition: Partition, from start: VersionPosition?
-    ) async throws {
+    ) throws {
         let parameters = try ExportParameters(
             job.items, isSystemLevel: job.isSystemLevel, zone: partition.db.settings.zone)
         (self.job, self.parameters) = (job, parameters)
@@ -61,29 +64,19 @@ struct ExportIncrement: Sendable {
         self.place = place
 
         let patients = Patients(job, parameters)
-        var selection = ChangeSelection(types: types) { try Self.searches($0, patients, in: $1) }
-        if !job.isSystemLevel, !job.isCoarse {
-            selection.comparesAll = types.filter(RecordTypes.isLinked)
-        }
-        selection.namesErased = job.listsPatients ? RecordTypes.shared : Set(types)
-        selection.listed = parameters.patients
+        var selection = ChangeSelection(
+            types: types, filters: parameters.filters.mapValues { $0.joined().map(\.name) }
+        ) { try Self.searches($0, patients, in: $1) }
+        if !job.isSystemLevel { selection.linked = types.filter(RecordTypes.isLinked) }
+        if job.listsPatients { selection.listed = { try patients.all(in: $0, isBefore: $1) ?? [] } }
+        selection.followsWrites = job.followsWrites
         var replica: Partition = partition
         replica.snapshot = PartitionSnapshot()
-        if job.group != nil {
-            let plain = ChangeReader(selection, in: replica, base: job.base)
-            for (state, isBefore) in [(place.before, true), (place.after, false)] {
-                let named: Set<String>? = try await Self.advising {
-                    try await plain.judge(at: state) {
-                        try patients.named(in: $0.view, isBefore: isBefore)
-                    }
-                }
-                selection.patients.formSymmetricDifference(named ?? [])
-                selection.listed = (selection.listed ?? []).union(named ?? [])
-            }
-        }
         var reader = ChangeReader(selection, in: replica, base: job.base)
         reader.isNet = true
         self.reader = reader
+        name = "\(job.id) \(job.followsWrites) \(types)"
+        self.place.relinked = partition.caches.spans[name]
     }
 
     private static func searches(
@@ -96,26 +89,29 @@ struct ExportIncrement: Sendable {
             searches = try patients.parameters.searches(
                 of: type, in: view, skipsUnknown: question.isBefore)
         }
-        let ids: Set<String>? = try patients.all(in: view, isBefore: question.isBefore)
+        let ids: Set<String>? =
+            try question.records?.ids ?? patients.all(in: view, isBefore: question.isBefore)
         guard !patients.job.isSystemLevel, ids != nil || !question.isErased else { return searches }
-        // The links to an erased resource may be gone too, and those of a coarse export are not followed.
-        let takesUnfiled: Bool =
-            question.isErased && RecordTypes.shared.contains(type)
-            || patients.job.sendsWhole(type)
         let member: Criterion? =
-            takesUnfiled
-            ? view.patientRecords.criterion(ownOrUnfiledOf: ids)
-            : view.patientRecords.criterion(.whole, ids, of: type)
+            if question.isErased, RecordTypes.shared.contains(type) {
+                // The links to it may be gone too.
+                view.patientRecords.criterion(ownOrUnfiledOf: ids)
+            } else if !question.isErased, RecordTypes.isLinked(type), let known = question.records {
+                .keys(known.linked)
+            } else {
+                view.patientRecords.criterion(.whole, ids, of: type)
+            }
         for index in searches.indices { searches[index].restrict { _ in member } }
         return searches
     }
 
-    /// Throws now what the second part of a download would: the past of the links is gone, or too much has changed.
+    /// Throws now what a download would: the past is gone or erased, or too much has changed.
     mutating func check() async throws {
         guard let after = place.after else { return }
         place.relinked = try await Self.advising { [reader, place] in
             try await reader.relinked(between: place.before, and: after)
         }
+        try await Self.advising { [reader, place] in try await reader.checkErasures(from: place) }
     }
 
     /// The next changes. There may be none although it has not finished.
@@ -125,6 +121,7 @@ struct ExportIncrement: Sendable {
             try await reader.read(from: place, limit: max(1, limit))
         }
         (place, isFinished) = (page.next, page.isAtEnd)
+        reader.partition.caches.spans[name] = place.relinked
         return page.changes
     }
 
@@ -162,10 +159,38 @@ struct ExportIncrement: Sendable {
         do { return try await body() } catch {
             let cause = FHIRFailure(wrapping: error)
             guard cause.kind == .noLongerKept || cause.code == .tooCostly else { throw cause }
-            throw ExportJob.lostPast(
-                cause.code == .tooCostly
-                    ? "too much has changed since that time to compare the two states"
-                    : "the changes since that time are no longer retained", cause.code)
+            let text: String =
+                switch cause.code {
+                case .tooCostly: "too much has changed since that time to compare the two states"
+                case .deleted:
+                    "a resource has been erased since, and too little is left of it to tell what must be removed"
+                default: "the changes since that time are no longer retained"
+                }
+            throw ExportJob.lostPast(text, cause.code)
+        }
+    }
+}
+
+/// The links of a partition's latest increments. Without it, each chunk for another member would find them again.
+final class SpanCache: Sendable {
+    /// Beyond these, the oldest are dropped.
+    private static let countMax: Int = 32
+    private static let keysMax: Int = 400_000
+
+    private let entries = Mutex<[(name: String, span: ChangePlace.Relinked)]>([])
+
+    subscript(name: String) -> ChangePlace.Relinked? {
+        get { entries.withLock { $0.first { $0.name == name }?.span } }
+        set {
+            entries.withLock { all in
+                all.removeAll { $0.name == name }
+                while all.count >= Self.countMax
+                    || all.reduce(0, { $0 + $1.span.keyCount }) > Self.keysMax
+                {
+                    all.removeFirst()
+                }
+                if let newValue { all.append((name, newValue)) }
+            }
         }
     }
 }

@@ -34,8 +34,8 @@ package struct ExportJob: Sendable {
     var isAtMoment = false
     /// A Group's members count only within their periods. Checkpoints count patients, so a job that was stored without it stays so.
     var usesPeriods = false
-    /// With `_since`: the patients' records are too large to compare their shared resources in both states.
-    var isCoarse = false
+    /// With `_since`, for all patients: as in `ChangeSelection`.
+    var followsWrites = false
     /// With `_since`: each type's file also has its removals, for a view.
     package var listsRemovals = false
     /// The views of `$sql-export`, in the first partition's copy.
@@ -47,14 +47,8 @@ package struct ExportJob: Sendable {
 
     var listsPatients: Bool { group != nil || items.contains { $0.name == "patient" } }
 
-    /// Whether the file has all selected resources in spite of `_since`.
-    func sendsWhole(_ file: String) -> Bool {
-        isCoarse && RecordTypes.shared.contains(file) && !RecordTypes.attachments.contains(file)
-            && listsPatients
-    }
-
-    /// Whether the file comes from an `ExportIncrement`, and not from an `ExportCursor`.
-    func readsChanges(for file: String) -> Bool { firstRevision != nil && !sendsWhole(file) }
+    /// Whether the files come from an `ExportIncrement`, and not from an `ExportCursor`.
+    var readsChanges: Bool { firstRevision != nil }
 
     var encoded: Bytes {
         var object = JSONObject([
@@ -67,7 +61,7 @@ package struct ExportJob: Sendable {
         if !linked.isEmpty { object["linked"] = .array(linked.map { .string($0) }) }
         if isAtMoment { object["moment"] = true }
         if usesPeriods { object["periods"] = true }
-        if isCoarse { object["coarse"] = true }
+        if followsWrites { object["followsWrites"] = true }
         if listsRemovals { object["removals"] = true }
         if let views { object["views"] = views }
         if let owner { object["owner"] = .string(owner) }
@@ -126,7 +120,7 @@ extension ExportJob {
                 EntityTag.version($0.string ?? "")
             }, linked: (json["linked"]?.array ?? []).compactMap(\.string),
             isAtMoment: json["moment"] == true, usesPeriods: json["periods"] == true,
-            isCoarse: json["coarse"] == true, listsRemovals: json["removals"] == true,
+            followsWrites: json["followsWrites"] == true, listsRemovals: json["removals"] == true,
             views: json["views"])
     }
 }

@@ -49,7 +49,7 @@ struct ExportStore: Sendable {
         }
         var job = selection.job
         let unlisted: [String] = types.filter { !draft.files.contains($0) }
-        for file in unlisted where !job.readsChanges(for: file) {
+        for file in unlisted where !job.readsChanges {
             if try await mayHaveLines(file, selection) { job.files.append(file) }
         }
         if since != nil {
@@ -135,7 +135,7 @@ struct ExportStore: Sendable {
     private func changedFiles(of job: ExportJob, types: [String], populated: [String]) async throws
         -> Set<String>
     {
-        var increment = try await ExportIncrement(job, types: types, in: partition, from: nil)
+        var increment = try ExportIncrement(job, types: types, in: partition, from: nil)
         try await increment.check()
         var files: Set<String> = []
         for _ in 0..<Self.exportProbeChunks where !increment.isFinished {
@@ -145,7 +145,7 @@ struct ExportStore: Sendable {
         if !increment.isFinished {
             files.formUnion(job.feedsViews ? types : populated + [ExportSelection.deletions])
         }
-        return files.filter(job.readsChanges)
+        return files
     }
 
     private func mayHaveLines(_ file: String, _ selection: ExportSelection) async throws -> Bool {

@@ -8,9 +8,6 @@ import RecordModel
 package struct Exports: Sendable {
     static let chunkBytesMax = 1 << 20
 
-    private static let coarseWarning: String =
-        "The records are too large to compare their shared resources. One that was not itself written, such as the Binary of a refiled letter, may be missing from the files"
-
     package let db: Database
 
     package init(_ db: Database) { self.db = db }
@@ -53,16 +50,19 @@ package struct Exports: Sendable {
             }
         }
         do {
-            var stored: StartExportCall.Reply
-            do { stored = try await store(job, views: views) } catch {
-                guard error.kind == .noLongerKept, error.code == .tooCostly, !isSystemLevel,
-                    !listsRemovals, parameters.types.contains(where: RecordTypes.isLinked)
-                else { throw error }
-                job.isCoarse = true
-                stored = try await store(job, views: views)
+            // An increment's work grows with the records, as a download's does, and has limits of its own.
+            let context = FHIRContext { if parameters.since != nil { $0.hasWorkLimit = false } }
+            let stored: StartExportCall.Reply = try await context.run {
+                do throws(FHIRFailure) { return try await store(job, views: views) } catch {
+                    guard error.kind == .noLongerKept, error.code == .tooCostly, !isSystemLevel,
+                        !job.listsPatients, parameters.types.contains(where: RecordTypes.isLinked)
+                    else { throw error }
+                    job.followsWrites = true
+                    return try await store(job, views: views)
+                }
             }
             let warnings: [String] = [
-                stored.warning, job.isCoarse ? Self.coarseWarning : nil,
+                stored.warning,
                 listed == nil ? members?.warning : nil,
                 db.policy?.exportWarning(files: stored.files),
             ].compactMap(\.self)

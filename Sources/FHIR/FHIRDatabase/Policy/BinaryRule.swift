@@ -367,6 +367,10 @@ extension Database {
         }
         writes.compares = Precondition(unchanged: record).compares(BinaryProtection.key(id))
         writes.records = [open.put(id)]
+        let cleared: PutRequest = BinaryProtection().put(id, under: BinaryProtection.labelPrefix)
+        if try await asServer(.writeCheck).withView({ try $0.record(cleared.key) != nil }) {
+            writes.records.append(cleared)
+        }
         audit?.noteWritten(key, nil, RecordUse(.update))
         audit?.review?.noteWrite(
             breaking: Set(RecordPolicy.rules(access.policy.kind, .read, facts)))
@@ -389,8 +393,13 @@ extension Database {
         let key: Bytes = BinaryProtection.key(id)
         guard let record: Record = try await asServer(.writeCheck).withView({ try $0.record(key) })
         else { return }
-        _ = try await call(ExpungeCall(key: key), in: layout.directory(of: key).partition)
         let kept = BinaryProtection(label: (try? BinaryProtection(record))?.label ?? .restricted)
+        if kept != BinaryProtection() {
+            var writes = WriteSet()
+            writes.records = [kept.put(id, under: BinaryProtection.labelPrefix)]
+            _ = try await applyUnchecked(writes)
+        }
+        _ = try await call(ExpungeCall(key: key), in: layout.directory(of: key).partition)
         try await transact { () -> Void? in
             let writes: WriteSet = try await asServer(.writeCheck).withView {
                 try WriteSet(adding: [id: kept], in: $0)

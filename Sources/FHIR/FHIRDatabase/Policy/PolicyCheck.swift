@@ -49,7 +49,10 @@ struct PolicyCheck: Sendable {
         guard redacts || hidesSummaries || hidesUnowned else { return nil }
         return Screen(redacts: redacts, guarded: guarded.map { Bytes($0.utf8) }) {
             resource, latest, view in
-            let facts = try facts(of: Filing(resource.tree), latest: latest, in: view)
+            let facts =
+                try resource.isRemains
+                ? facts(ofErased: resource, in: view)
+                : facts(of: Filing(resource.tree), latest: latest, in: view)
             return switch RecordPolicy.decide(caller, .read, facts) {
             case .allow: resource
             case .hideFields: Redaction.apply(to: resource, facts.restriction)
@@ -97,6 +100,32 @@ struct PolicyCheck: Sendable {
 
     func owner(of filing: Filing, in view: SearchView) throws -> RecordOwner? {
         try services.owners.first { try $0.owns(filing, in: view) }
+    }
+
+    /// The facts that would have withheld an erased version. If its note is lost, they are the strictest of its type.
+    private func facts(ofErased remains: Resource, in view: SearchView) throws -> RecordPolicy.Facts
+    {
+        let (key, noted): (Bytes, JSONValue?) = (remains.record.key, remains.tree["withheld"])
+        var facts = RecordPolicy.Facts(isBinary: true)
+        if services.has(.summaries), key.starts(with: summaryPrefix.utf8) {
+            facts.isOptedOut = try services.rules.isOptedOut(
+                String(decoding: key.dropFirst(summaryPrefix.utf8.count), as: UTF8.self), in: view)
+        }
+        guard !remains.isLost else {
+            (facts.label, facts.isUnowned) = (.restricted, remains.key.type == "Binary")
+            if guarded.contains(where: { key.starts(with: $0.utf8) }) {
+                facts.restriction = .restricted
+            }
+            return facts
+        }
+        func names(_ member: String) -> Set<String> {
+            Set(noted?[member]?.array?.compactMap(\.string) ?? [])
+        }
+        if noted?["labelled"] == true { facts.label = .restricted }
+        facts.isUnowned = noted?["onlyFor"].map { $0.string != actor || actor == nil } ?? false
+        facts.restriction = try view.patientRecords.restriction(
+            ids: names("patients"), numbers: names("numbers"))
+        return facts
     }
 
     /// It leaves out the facts that cannot affect a read by this caller.

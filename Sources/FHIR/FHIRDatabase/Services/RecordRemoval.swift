@@ -31,6 +31,13 @@ struct RecordRemoval: Sendable {
             return (unheld, 0)
         }
         guard !units.isEmpty else { return 0 }
+        // These are not at their keys' home, and no reader of the past needs them.
+        guard rule.prefix != RetentionRecords.erasurePrefix else {
+            try await partition.db.writing(as: Self.authorship) { _ in
+                for unit in units { _ = try await partition.erase(unit.record.key) }
+            }
+            return units.count
+        }
         let audit = rule.isOfNotes ? nil : try await audit()
         let isDone = try await partition.db.writing(as: Self.authorship) { db in
             try await db.acting(for: db.access, audit: audit).audited(as: "retention") {
@@ -138,7 +145,7 @@ struct RecordRemoval: Sendable {
         guard let last = try await db.lastVersion(of: key), last.isByRetention,
             last.content == nil, !last.isExpunge
         else { return }
-        _ = try await db.call(ExpungeCall(key: key), in: holder)
+        _ = try await db.erase(key, in: holder)
     }
 }
 

@@ -32,8 +32,14 @@ package struct RetentionRule: Sendable {
         ) { record, _ in [record.key] }
     }
 
+    /// For `ErasureNote`s, which followers need for as long as they may be behind.
+    static let erasureNotes = RetentionRule(
+        "notes of erasures", under: RetentionRecords.erasurePrefix, hasUppercaseDigits: true,
+        seconds: 14 * 86_400
+    ) { record, _ in [record.key] }
+
     /// The removal of notes is neither audited nor logged, and does not wait for the release of a restored cluster.
-    var isOfNotes: Bool { prefix == RetentionRecords.notePrefix }
+    var isOfNotes: Bool { RetentionRecords.isShortLived(prefix) }
 
     func expiredKeys(of record: Record, atMicroseconds now: UInt64) -> [Bytes] {
         let age: Int64 = Int64(clamping: now) - Int64(clamping: record.timestamp.microseconds)

@@ -12,7 +12,7 @@ package struct RetentionSweeper: Sendable {
     private static let recordsMax = 500, keysMax = 100
 
     /// One walk through the keys of a rule.
-    private struct Pass {
+    struct Pass {
         var rest: [KeyRange] = []
         var nextStart = ContinuousClock.now
         var removed = 0
@@ -31,10 +31,10 @@ package struct RetentionSweeper: Sendable {
     /// Until the task is cancelled.
     package func run() async {
         let services = partition.db.settings.services
-        guard !services.isEmpty else { return }
-        let rules: [RetentionRule] = partition.db.settings.retention.filter {
-            $0.owner.map(services.owners.contains) ?? true
-        }
+        let rules: [RetentionRule] =
+            partition.db.settings.retention.filter {
+                $0.owner.map(services.owners.contains) ?? !services.isEmpty
+            } + [.erasureNotes]
         let interval: Duration = rules.map(pause).reduce(.seconds(30), min)
         await LeaderLoop(every: interval) { partition.records.status.ledTerm }.run(
             remembering: [String: Pass](), round: { try await round(rules, &$0) },
@@ -54,7 +54,7 @@ package struct RetentionSweeper: Sendable {
         .seconds(min(max(1, rule.seconds / 10), 7 * 86_400))
     }
 
-    private func round(_ rules: [RetentionRule], _ passes: inout [String: Pass]) async throws {
+    func round(_ rules: [RetentionRule], _ passes: inout [String: Pass]) async throws {
         var hasMore = true
         while hasMore, partition.records.status.isLeader {
             let start = ContinuousClock.now

@@ -22,6 +22,7 @@ package final class FHIRCaches: Sendable {
 
     private let unique = Mutex(UniqueParameters())
     let totals = CountedTotals()
+    let spans = SpanCache()
     /// For a plain base.
     let links = LinkWatch()
     private let held = Atomic(false)

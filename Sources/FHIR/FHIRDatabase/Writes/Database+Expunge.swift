@@ -77,13 +77,8 @@ extension Database {
         do throws(FHIRFailure) {
             let holder: Int = try await partition(of: key)
             if !pending.isEmpty { try await asServer(.recovery).placeHolds(pending) }
-            if clusterLevel >= .six, let type = ResourceKey(key)?.type, type != "Patient",
-                RecordTypes.filed.contains(type)
-            {
-                _ = try await asServer(.audit).call(ErasureNote(erased: key), in: holder)
-            }
             isSent = true
-            return try await call(ExpungeCall(key: key), in: holder)
+            return try await erase(key, in: holder)
         } catch {
             // The Patient may be gone, and its records then need their review.
             if isSent, error.kind == .outcomeUnknown || error.kind == .fault { throw error }

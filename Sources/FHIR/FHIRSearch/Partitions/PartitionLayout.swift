@@ -18,6 +18,7 @@ package struct PartitionLayout: Hashable, Sendable {
     /// The server's records that are at the home of the name in their key.
     private static let prefixesOfNames: [Bytes] = [
         BinaryProtection.prefix, IdentityRecord.prefix, RetentionRecords.spentPrefix,
+        BinaryProtection.labelPrefix,
     ]
 
     package let count: Int

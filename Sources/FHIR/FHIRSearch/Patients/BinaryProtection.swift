@@ -12,6 +12,8 @@ import RecordStore
 /// link copies no content.
 package struct BinaryProtection: Equatable, Sendable {
     package static let prefix: Bytes = Bytes("$binary/".utf8)
+    /// The record `$label/ID` has the same form. It holds the label while the other is erased, which takes several steps.
+    package static let labelPrefix: Bytes = Bytes("$label/".utf8)
     /// A Binary of more people is common material, such as a contact page. Further names and claims are not recorded.
     private static let namesMax: Int = 64
 
@@ -89,7 +91,7 @@ package struct BinaryProtection: Equatable, Sendable {
         (awaited, hasSeveralAuthors) = (set("awaited"), json["severalAuthors"] == true)
     }
 
-    package func put(_ id: String) -> PutRequest {
+    package func put(_ id: String, under prefix: Bytes = prefix) -> PutRequest {
         var json = JSONObject(["owned": .bool(isOwned)])
         if label != .unrestricted { json["label"] = label == .restricted ? "R" : "V" }
         if hasSeveralAuthors { json["severalAuthors"] = true }
@@ -100,7 +102,9 @@ package struct BinaryProtection: Equatable, Sendable {
         where !set.isEmpty {
             json[name] = .array(set.sorted().map { .string($0) })
         }
-        let (key, value): (Bytes, Bytes) = (Self.key(id), JSONValue.object(json).serialized())
+        let (key, value): (Bytes, Bytes) = (
+            prefix + id.utf8, JSONValue.object(json).serialized()
+        )
         return PutRequest(
             key: key, value: value,
             checksum: RecordChecksum.of(key: key, value: value, contentType: [], terms: []))
@@ -116,6 +120,8 @@ extension PatientRecords {
     {
         try newest { (view: SearchView) throws -> BinaryProtection in
             var found = try BinaryProtection(view.record(BinaryProtection.key(id)))
+            let kept: Bytes = BinaryProtection.labelPrefix + id.utf8
+            found.label = max(found.label, try BinaryProtection(view.record(kept)).label)
             if try view.binaryMigration() != .complete, !versions.allSatisfy(\.isCommonBinary) {
                 var linked: BinaryProtection = try protection(byLinksTo: id, services: services)
                 linked.isOwned = linked.isOwned && found.claimants.isEmpty
@@ -201,7 +207,7 @@ extension SearchView {
         }
         if Filing.personTypes.contains(context.type) { return BinaryProtection(isOwned: true) }
         guard let target = try lastContent(at: context.name) else {
-            return BinaryProtection()
+            return BinaryProtection(isOwned: context.base == nil && erased[context.key] != nil)
         }
         return BinaryProtection(isOwned: context.base == nil, label: Filing(target.tree).wholeLabel)
     }

@@ -153,9 +153,21 @@ extension PatientRecords {
         return try newest { view in
             try types.sorted().flatMap { type -> [Hit] in
                 guard try view.mayHave(type),
-                    let criterion = criterion(.direct, [id], of: type)
+                    let criterion = criterion(.direct, [id], of: type),
+                    var selection = try view.selection(type, [criterion])
                 else { return [] }
-                return try view.findAll(type, [criterion])
+                // Otherwise each record that is walked in a past state would test all that has changed since.
+                if !view.isCurrent {
+                    selection.unindexed = try view.unindexed(
+                        prefix: Bytes("\(type)/".utf8),
+                        naming: claimedNumbers(of: id).union([id]).map(SearchView.patientKey))
+                }
+                var hits: [Hit] = []
+                try view.visitAll(selection, streams: false) {
+                    hits.append($0)
+                    return true
+                }
+                return hits
             }
         }
     }
@@ -201,22 +213,27 @@ extension PatientRecords {
         let patients = try numbers(of: id).union([id]).map {
             LocalReference(type: "Patient", id: $0).key
         }
+        let dependents: Set<Bytes> = try dependents(of: own.map(\.key) + patients, besides: own)
+        dependentsByPatient[id] = dependents
+        return dependents
+    }
+
+    /// The Binaries and Provenances that may refer to one of the keys.
+    func dependents(of targets: [Bytes], besides known: [Hit] = []) throws -> Set<Bytes> {
         let prefixes = ["Binary/", "Provenance/"].map { Bytes($0.utf8) }
         let keys: [Bytes] = try newest { view in
             var (positions, foreign): (Set<VersionPosition>, [Bytes]) = ([], [])
-            for key in Set(own.map(\.key) + patients) {
+            for key in Set(targets) {
                 foreign += try view.foreignDependents(of: key)
                 positions.formUnion(try view.positions(linkingTo: key, limit: .max))
             }
-            positions.subtract(own.map(\.position))
+            positions.subtract(known.map(\.position))
             try view.charge(positions.count * SearchLimits.entryWork)
             let indexed: [Bytes] = try positions.map { try view.reader.derivedEntry(at: $0).key }
             return try foreign + indexed
-                + prefixes.flatMap { try view.unindexed(prefix: $0).map(\.key) }
+                + prefixes.flatMap { try view.unindexed(prefix: $0, naming: targets).map(\.key) }
         }
-        let dependents = Set(keys.filter { key in prefixes.contains { key.starts(with: $0) } })
-        dependentsByPatient[id] = dependents
-        return dependents
+        return Set(keys.filter { key in prefixes.contains { key.starts(with: $0) } })
     }
 
     /// The shared resources that the record refers to, directly or through other shared resources. Attachments are not
@@ -242,9 +259,14 @@ extension PatientRecords {
             var seen = pending
             while let key = pending.popFirst() {
                 guard RecordTypes.shared.contains(type(key)),
-                    !RecordTypes.attachments.contains(type(key)), let resource = try current(key),
-                    try isShareable(resource.node, with: [id])
+                    !RecordTypes.attachments.contains(type(key))
                 else { continue }
+                guard let resource = try current(key) else {
+                    // In a past state it may have been erased since, and its removal is then reported.
+                    if try view.lastVersion(of: key) == nil { named.insert(key) }
+                    continue
+                }
+                guard try isShareable(resource.node, with: [id]) else { continue }
                 named.insert(key)
                 pending.formUnion(
                     localTargets(in: resource.node.json).map(\.key).filter {
@@ -348,7 +370,7 @@ extension PatientRecords {
     ) throws -> Bool {
         let positions = try view.positions(linkingTo: key, limit: Self.referrersMax + 1)
         guard positions.count <= Self.referrersMax, try positions.allSatisfy(indexed),
-            try view.unindexed(prefix: []).allSatisfy(other),
+            try view.unindexed(prefix: [], naming: [key]).allSatisfy(other),
             let foreign = try view.foreignResources(
                 .linking(key, types: [], limit: Self.referrersMax),
                 in: view.holders(linkingTo: key))
@@ -362,6 +384,29 @@ extension SearchView {
     fileprivate func mayHave(_ type: String) throws -> Bool {
         try !traits.isAllLocal
             || !reader.keys(in: .prefix(Bytes("\(type)/".utf8)), limit: 1).isEmpty
+    }
+
+    /// Those of the `unindexed` resources that link to one of the keys, or mention one of those Patients.
+    func unindexed(prefix: Bytes, naming keys: [Bytes]) throws -> [Hit] {
+        let all: [Hit] = try unindexed(prefix: prefix)
+        guard !all.isEmpty else { return [] }
+        if unindexedByTarget[prefix] == nil {
+            var index: [Bytes: [Hit]] = [:]
+            for hit in all {
+                let stored: Resource = try hit.stored(in: self)
+                let mentions = PatientMentions(in: stored.tree)
+                let targets = Set(ResourceLink.all(in: stored.node.json).map(\.target.key))
+                for key in targets.union(mentions.ids.union(mentions.numbers).map(Self.patientKey))
+                {
+                    index[key, default: []].append(hit)
+                }
+            }
+            unindexedByTarget[prefix] = index
+        }
+        var seen: Set<Bytes> = []
+        return keys.flatMap { unindexedByTarget[prefix]?[$0] ?? [] }.filter {
+            seen.insert($0.key).inserted
+        }
     }
 
     /// The Binaries and Provenances in other partitions that may be filed through the key.

@@ -29,6 +29,7 @@ package final class PatientRecords {
     var namedByPatient: [String: Set<Bytes>] = [:]
     var attachedByPatient: [String: Set<Bytes>] = [:]
     var dependentsByPatient: [String: Set<Bytes>] = [:]
+    var erasedLinksByPatients: [Set<String>?: Set<Bytes>] = [:]
     var hasURLsByParameter: [Bytes: Bool] = [:]
     var isFollowing: Bool?
     /// By record term, the Patients that have been written since the view's revision.
@@ -78,6 +79,12 @@ package final class PatientRecords {
     /// Whether the resource is in the record of one of the patients.
     func contains(_ node: FHIRNode, _ ids: Set<String>?) throws -> Bool {
         if try isFiled(node, under: ids) { return true }
+        if !view.erased.isEmpty, ids != nil, RecordTypes.isLinked(node.type.name),
+            let id = node.json["id"]?.string,
+            try keys(linkedByErasedOf: ids).contains(Bytes("\(node.type.name)/\(id)".utf8))
+        {
+            return true
+        }
         guard RecordTypes.shared.contains(node.type.name), let id = node.json["id"]?.string,
             try isShareable(node, with: ids)
         else { return false }
@@ -86,7 +93,7 @@ package final class PatientRecords {
     }
 
     /// Whether the index has a link from one of the patients' records to a shared resource.
-    private func isNamed(_ type: String, _ id: String, by ids: Set<String>?) throws -> Bool {
+    func isNamed(_ type: String, _ id: String, by ids: Set<String>?) throws -> Bool {
         let key = LocalReference(type: type, id: id).key
         guard let ids else { return try isNamedByAnyRecord(key) }
         if RecordTypes.attachments.contains(type), let owners = try referrers(of: key) {
@@ -192,7 +199,7 @@ package final class PatientRecords {
 
     // MARK: References
 
-    private func subjects(of node: FHIRNode) -> [ElementValue] {
+    func subjects(of node: FHIRNode) -> [ElementValue] {
         RecordTypes.subjects(of: node.type.name).flatMap { $0.values(in: node) }
     }
 

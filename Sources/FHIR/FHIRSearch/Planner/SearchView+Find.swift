@@ -75,6 +75,8 @@ struct Selection {
     var foreignWindow: Range<VersionPosition>?
     /// The candidates of the other partitions, if they have been fetched.
     var foreign: [Hit]?
+    /// The candidates among the resources that the index lacks; nil for all of them.
+    var unindexed: [Hit]?
 
     var keys: Set<Bytes>? { criteria.compactMap(\.keys).min { $0.count < $1.count } }
 }
@@ -226,7 +228,7 @@ extension SearchView {
         var examined =
             try keys?.filter { $0.starts(with: prefix) }.compactMap {
                 try hit(key: $0, inOwnPartition: foreignWindow == nil)
-            } ?? unindexed(prefix: prefix)
+            } ?? selection.unindexed ?? unindexed(prefix: prefix)
         if keys == nil, foreignWindow?.isEmpty == false {
             guard
                 let foreign = try selection.foreign

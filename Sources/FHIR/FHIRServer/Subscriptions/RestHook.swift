@@ -26,7 +26,7 @@ struct RestHook: Sendable {
     /// Set if the notifications are those of the backport, which include deletions.
     let changes: ChangeTopic?
     let endpoint: Endpoint
-    private let filters: [QueryItem]
+    let filters: [QueryItem]
     private let headers: HTTPHeaders
     /// A media type; nil for notifications without a body.
     private let payload: String?

@@ -96,7 +96,9 @@ struct SubscriptionScan: Sendable {
         async throws(FHIRFailure) -> SubscriptionScan
     {
         let hook: RestHook = request.hook
-        let selection = ChangeSelection(types: [hook.type]) { question, view in
+        let selection = ChangeSelection(
+            types: [hook.type], filters: [hook.type: hook.filters.map(\.name)]
+        ) { question, view in
             [question.isErased ? Search(view, types: [hook.type]) : try hook.search(in: view)]
         }
         var reader = ChangeReader(

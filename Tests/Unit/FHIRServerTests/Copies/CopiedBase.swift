@@ -26,7 +26,6 @@ struct CopiedBase {
     var random: SeededGenerator
     /// The requests that have succeeded.
     private(set) var story: [String] = []
-    private(set) var erasures = 0
     /// By source. The server may have refused some.
     private var merges: [String: String] = [:]
 
@@ -65,7 +64,7 @@ struct CopiedBase {
         switch Int.random(in: 0..<20, using: &random) {
         case 0..<6: try await writeRecord()
         case 6: try await send("DELETE \(url)\(record())")
-        case 7: try await expunge(url + record())
+        case 7: try await expunge(url + pick([record(), record(), shared()]))
         case 8..<11: try await merge(number, into: other)
         case 11, 12: try await unmerge(pick(merges.isEmpty ? [number] : merges.keys.sorted()))
         case 13, 14: try await label(patient, "add")
@@ -122,7 +121,6 @@ struct CopiedBase {
         try #require(reply.status < 500, "\(path): \(reply.issue)")
         guard reply.status == 200 else { return }
         story.append("expunge \(path)")
-        erasures += 1
     }
 
     private mutating func register(_ number: String) async throws {
@@ -149,6 +147,10 @@ struct CopiedBase {
             ("RelatedPerson", 2), ("DocumentReference", 2),
         ])
         return "\(type)/\(type.prefix(1).lowercased())\(pick(Array(0..<count)))"
+    }
+
+    private mutating func shared() -> String {
+        pick(["Binary/b", "Practitioner/gp"]) + pick(["0", "1", "2"])
     }
 
     /// A record that exists is mostly refiled.

@@ -4,7 +4,7 @@ import NHSRecords
 import Testing
 
 /// Keeps copies of a base while its records are refiled, merged, unmerged, restricted, deleted and expunged. Each copy
-/// must equal a fresh search by the same caller. Only an erasure may force a follower to start again.
+/// must equal a fresh search by the same caller. No follower may have to start again.
 ///
 /// `SPINE_COPIES=FIRST-LAST` chooses the seeds, and makes more followers copy shared resources, which is slow.
 @Suite struct CopyTests {
@@ -60,28 +60,19 @@ import Testing
             (nurse, filtered("RelatedPerson?address=Leeds"), "RelatedPerson?address=Leeds"),
         ]
         var followers = plans.map { ExportFollower($0.client, url + $0.export) }
-        var erasures = [Int](repeating: 0, count: plans.count)
         for round in 0...Self.rounds {
             for (index, plan) in plans.enumerated()
             where round % Self.rounds == 0 || base.pick([true, false]) {
                 let context: Comment =
                     "seed \(seed), \(plan.client.authorization ?? "") \(plan.export), after\n\(base.story.joined(separator: "\n"))"
-                let increment = try await followers[index].catchUp()
-                try #require(increment != nil || base.erasures > erasures[index], context)
-                erasures[index] = base.erasures
-                let names: [String] =
-                    increment.map { $0.resources.map(Copy.name) + $0.removed } ?? []
+                let increment = try #require(try await followers[index].catchUp(), context)
+                let names: [String] = increment.resources.map(Copy.name) + increment.removed
                 try #require(Set(names).count == names.count, context)
 
                 let copy = followers[index].copy
                 guard round > 0 else { continue }
                 let whole = try #require(try await followers[index].export(since: nil))
-                // Nothing shows which shared resources an erased one linked to, so they stay.
-                let wrong: [String] = copy.differences(from: Copy(whole.resources)).filter {
-                    base.erasures == 0
-                        || !$0.hasPrefix("keeps Practitioner") && !$0.hasPrefix("keeps Binary")
-                }
-                try #require(wrong == [], context)
+                try #require(copy.differences(from: Copy(whole.resources)) == [], context)
                 let members: [String] = try await admin.get(url + "Group/g").body.items("member")
                     .compactMap { $0["entity"]?["reference"]?.string }
                 let search = plan.search ?? "\(allergies)?patient=\(members.joined(separator: ","))"
@@ -116,7 +107,6 @@ import Testing
                     client, filter, id: "s\(followers.count)", in: base.bases)
             )
         }
-        var erasures = [Int](repeating: 0, count: followers.count)
         for round in 1...Self.rounds {
             for _ in 0..<base.pick([1, 2, 6]) { try await base.step() }
             for index in followers.indices {
@@ -128,9 +118,7 @@ import Testing
                 let (client, filter) = (followers[index].client, followers[index].filter)
                 let context: Comment =
                     "seed \(seed), \(client.authorization ?? "") \(filter), after\n\(base.story.joined(separator: "\n"))"
-                let isWhole = try await followers[index].catchUp()
-                try #require(isWhole || base.erasures > erasures[index], context)
-                erasures[index] = base.erasures
+                try #require(try await followers[index].catchUp(), context)
                 let found = try await Copy(searching: base.url + filter, as: client)
                 try #require(followers[index].copy.differences(from: found) == [], context)
             }

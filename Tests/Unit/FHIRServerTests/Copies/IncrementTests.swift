@@ -7,7 +7,7 @@ import Testing
 
 extension ExportFollower {
     /// The ids of the next increment, with `-` before the removed ones; `410` if it was refused.
-    fileprivate mutating func next() async throws -> String {
+    mutating func next() async throws -> String {
         guard let increment = try await catchUp() else { return "410" }
         let removed: [String] = increment.removed.map {
             "-" + ($0.split(separator: "/").last ?? "")
@@ -128,24 +128,66 @@ extension ExportFollower {
         }
     }
 
-    @Test func recordsThatAreTooLargeToCompareSendAllTheirSharedResources() async throws {
+    @Test(arguments: [nil, 4], ["Group/g", "Patient"])
+    func recordsThatAreTooLargeForOneSearchAreStillCompared(partitions: Int?, level: String)
+        async throws
+    {
         try await withClinic(
-            nil,
+            partitions,
             {
-                $0.limits.search.innerMatchesMax = 1; $0.limits.search.workMax = 3_000
+                $0.limits.search.innerMatchesMax = 1
+                $0.limits.search.workMax = 3_000
             }
         ) { fhir in
-            for number in 0..<400 { try await fhir.store("Practitioner/other\(number)") }
-            try await fhir.store("Practitioner/locum\n" + Self.group("a", "b"))
+            for number in 0..<(partitions == nil ? 400 : 800) {
+                try await fhir.store("Practitioner/other\(number)")
+            }
+            func letter(_ binary: String) -> String {
+                "DocumentReference/l 'subject':{'reference':'Patient/a'},'content':[{'attachment':{'url':'Binary/\(binary)'}}]"
+            }
+            try await fhir.store(
+                [
+                    "Practitioner/locum\nBinary/wrong\nBinary/right", letter("wrong"),
+                    "Provenance/p 'target':[{'reference':'AllergyIntolerance/b1'}]",
+                    Self.group("a", "b"),
+                ].joined(separator: "\n"))
             var follower = ExportFollower(
-                fhir, "Group/g/$export?_type=AllergyIntolerance,Practitioner")
-            let first = try #require(try await follower.catchUp())
+                fhir, level + "/$export?_type=AllergyIntolerance,Binary,Practitioner,Provenance")
+            #expect(try await follower.next() == "a1 b1 gp p wrong")
             try await fhir.store(
                 Self.allergy("a1", of: "a", ",'recorder':{'reference':'Practitioner/locum'}"))
-            try await fhir.expect("204 DELETE Practitioner/other0")
-            let reply = try await fhir.run("GET \(follower.url)&_since=\(first.time)")
-            #expect(reply.headers.contains { $0.value.contains("too large to compare") })
-            #expect(try await follower.next() == "a1 gp locum -other0")
+            try await fhir.store(letter("right"))
+            try await fhir.expect(
+                "204 DELETE Practitioner/other0\n204 DELETE AllergyIntolerance/b1")
+            #expect(try await follower.next() == "a1 locum right -b1 -gp -p -wrong")
+        }
+    }
+
+    @Test(arguments: [nil, 4]) func otherPatientsChangesAddFewReads(partitions: Int?) async throws {
+        try await withClinic(partitions) { fhir in
+            func write(_ names: [String], _ more: String = "") async throws {
+                let entries: [String] = names.flatMap { name in
+                    [
+                        "PUT Patient/\(name) {'resourceType':'Patient','id':'\(name)'}",
+                        "PUT Flag/\(name) {'resourceType':'Flag','id':'\(name)','subject':{'reference':'Patient/\(name)'}\(more)}",
+                    ]
+                }
+                for entry in entries { #expect(try await fhir.run(entry).status / 100 == 2) }
+            }
+            let (members, others) = ((0..<60).map { "m\($0)" }, (0..<300).map { "o\($0)" })
+            try await write(members)
+            let references: [String] = members.map { "{'entity':{'reference':'Patient/\($0)'}}" }
+            try await fhir.store("Group/g 'member':[\(references.joined(separator: ","))]")
+            var follower = ExportFollower(fhir, "Group/g/$export?_type=Flag,Practitioner")
+            try await follower.catchUp()
+            var costs: [Int] = []
+            for (round, changed) in [Array(others.prefix(3)), others].enumerated() {
+                try await write(changed + ["m0"], ",'code':{'text':'\(round)'}")
+                let before: Int = fhir.replicas.reduce(0) { $0 + $1.0.reads }
+                #expect(try await follower.next() == "m0")
+                costs.append(fhir.replicas.reduce(0) { $0 + $1.0.reads } - before)
+            }
+            #expect(costs[1] <= costs[0] * 3 / 2, "\(costs)")
         }
     }
 

@@ -98,7 +98,7 @@ struct ExportChunkCall: PartitionCall {
                 try await ExportStore(partition: partition).exportJob(id, needsHistory: true).job
             }
         guard job.files.contains(file) else { return Reply() }
-        var increment: ExportIncrement? = try await resumedIncrement(job, in: partition)
+        var increment: ExportIncrement? = try resumedIncrement(job, in: partition)
         let changes: [ChangeReader.Change] = try await increment?.read() ?? []
         let (read, patients): (Reply, [Set<String>]) = try await partition.reading(asOf: job)
             .withView(base: job.base, at: job.revision, linearizable: false) { [increment] view in
@@ -142,10 +142,10 @@ struct ExportChunkCall: PartitionCall {
     }
 
     /// nil if the file comes from a cursor.
-    private func resumedIncrement(_ job: ExportJob, in partition: Partition) async throws
+    private func resumedIncrement(_ job: ExportJob, in partition: Partition) throws
         -> ExportIncrement?
     {
-        guard job.readsChanges(for: file), increment == nil else { return increment }
+        guard job.readsChanges, increment == nil else { return increment }
         var types: [String] = [file]
         if file == ExportSelection.deletions {
             let (db, items) = (partition.db, job.items)
@@ -155,7 +155,7 @@ struct ExportChunkCall: PartitionCall {
             .types.filter { db.access.allowsSome(.search, of: $0) }
         }
         let start: Bytes? = try place ?? checkpoint.map { try job.place(of: $0, in: file) }
-        return try await ExportIncrement(
+        return try ExportIncrement(
             job, types: types, in: partition, from: start.map(ExportIncrement.position))
     }
 

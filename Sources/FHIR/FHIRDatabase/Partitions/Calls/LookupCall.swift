@@ -64,11 +64,15 @@ struct LookupCall: PartitionCall {
             result.reading = state.reading
             return (result, bytes)
         }
-        var walks: [String: [(index: Int, type: String?, base: String)]] = [:]
+        var walks: [String: [(index: Int, patient: String, type: String?, base: String)]] = [:]
         for case (let index, .walk(let patient, let type, let base)) in zip(
             result.replies.indices, lookups)
-        { walks[patient, default: []].append((index, type, base)) }
-        for (patient, asked) in walks {
+        {
+            // Each view of a past state reads all changes since, so one serves all patients.
+            walks[partition.snapshot.isHistorical ? "" : patient, default: []].append(
+                (index, patient, type, base))
+        }
+        for asked in walks.values {
             // A record is walked without confinement, and never in the state of an earlier request.
             var snapshot: PartitionSnapshot = partition.snapshot
             if snapshot.isPast {
@@ -84,7 +88,7 @@ struct LookupCall: PartitionCall {
                 ViewOptions(isLinearizable: false)
             ) { view in
                 try asked.map {
-                    try view.patientRecords(base: $0.base).keys(of: $0.type, for: patient)
+                    try view.patientRecords(base: $0.base).keys(of: $0.type, for: $0.patient)
                 }
             }
             if result.reading != nil, let reading = walked.readings[partition.number] {

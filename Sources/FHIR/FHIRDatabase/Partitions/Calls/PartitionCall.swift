@@ -80,7 +80,9 @@ enum PartitionCallKind: Int {
         }
     }
 
-    var mayRepeat: Bool { self != .write && self != .expunge && self != .part }
+    var mayRepeat: Bool {
+        self != .write && self != .expunge && self != .erasureNote && self != .part
+    }
 }
 
 extension Partition {
