@@ -20,10 +20,11 @@ extension ParameterSpec {
                 inputs.append((base, [base]))
             }
             for text in [expression] + components.map(\.expression)
-            where (try? FHIRPathExpression(text))?.namesContent == true {
+            where (try? FHIRPathExpression(text))?.usesContent == true {
                 return Parameter.DefinitionProblem(
                     description:
-                        "it reads the content in 'data', which may be in a document bucket and is not indexed. Use the attachment's size or hash",
+                        "it reads the content in 'data', which may be in a document bucket and is not indexed. Use the attachment's size or hash. "
+                        + "After children() or descendants(), choose elements by their name or by a type such as Coding",
                     isCommon: true)
             }
             let elements = try check(expression, "the expression", as: kind, on: inputs)

@@ -5,20 +5,50 @@ import JSON
 /// the document bucket.
 extension Steps {
     /// - Parameter isLocation: the result is only located, as by a patch, and its value is not used.
-    /// - Parameter byName: leaves out `children()` and `descendants()`, which may reach any element.
-    func readsContent(isLocation: Bool = false, byName: Bool = false) -> Bool {
-        indices.contains { position in
+    /// - Parameter trustsFilters: leaves out a `children()` or `descendants()` whose next steps drop `data` and its marker.
+    func readsContent(isLocation: Bool = false, trustsFilters: Bool = false) -> Bool {
+        if case .cached(_, let start) = first {
+            return (start + dropFirst()).readsContent(
+                isLocation: isLocation, trustsFilters: trustsFilters)
+        }
+        return indices.contains { position in
             switch self[position] {
             case .member("data"): readsData(at: position, isLocation: isLocation)
-            case .subscripted(let steps), .binary(_, let steps), .cached(_, let steps):
-                steps.readsContent(byName: byName)
+            case .subscripted(let steps), .binary(_, let steps):
+                steps.readsContent(trustsFilters: trustsFilters)
             case .call(let call):
-                !byName && (call.function == .children || call.function == .descendants)
-                    || call.arguments.contains { $0.readsContent(byName: byName) }
+                (call.function == .children || call.function == .descendants)
+                    && !(trustsFilters && dropsContent(from: position + 1))
+                    || call.arguments.contains { $0.readsContent(trustsFilters: trustsFilters) }
             default: false
             }
         }
     }
+
+    /// Whether the steps from a position on take no value from `data`, its marker or the marker's parts.
+    private func dropsContent(from position: Int) -> Bool {
+        guard position < count else { return false }
+        switch self[position] {
+        case .member(let name): return !["value", "url", "extension"].contains(name)
+        case .ofType(let type):
+            if let name = type.fhir?.name, !Self.contentTypes.contains(name) { return true }
+            return dropsContent(from: position + 1)
+        case .call(let call) where call.function == .where:
+            // As in `where(url = 'x')`, which keeps only the elements that it names.
+            if let test = call.arguments.first, test.count == 2, case .member(let name) = test[0],
+                name != "value", case .binary(.equal, _) = test[1]
+            {
+                return true
+            }
+            return dropsContent(from: position + 1)
+        case .call(let call): return call.function == .extension
+        default: return false
+        }
+    }
+
+    private static let contentTypes: Set<String> = [
+        "base64Binary", "Extension", "string", "uri", "Element",
+    ]
 
     private func readsData(at position: Int, isLocation: Bool) -> Bool {
         // In these two, `data` is an element with parts.
@@ -56,8 +86,8 @@ extension ViewDefinition.Selection {
 }
 
 extension FHIRPathExpression {
-    /// Whether it uses the value of an element `data` that it names.
-    package var namesContent: Bool { steps.readsContent(byName: true) }
+    /// Whether its result may depend on the value of an element `data`, or on the marker that replaces it.
+    package var usesContent: Bool { steps.readsContent(trustsFilters: true) }
 
     /// Whether the expression would take the marker of a Binary's content for the content.
     package func lacksContent(at node: FHIRNode) -> Bool {
