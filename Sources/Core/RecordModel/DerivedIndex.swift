@@ -33,7 +33,7 @@ package struct TermRange: Hashable, Sendable {
 /// The derived terms of one record.
 package struct DerivedTerms: Hashable, Sendable {
     package var key: Bytes
-    /// nil if the record has too many to index: queries must then examine the record itself.
+    /// nil if they could not be derived: queries must then examine the record itself.
     package var terms: [Bytes]?
 
     package init(key: Bytes, terms: [Bytes]?) {

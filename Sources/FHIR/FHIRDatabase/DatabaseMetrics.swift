@@ -28,6 +28,8 @@ package final class DatabaseMetrics: Sendable {
     package let verifiedRecords = Count()
     /// Entries of those indexes that differed from their records, until the next index pass.
     package let repairedIndexEntries = Count()
+    /// Records and custom parameters that the search indexes of this member's replicas could not take.
+    package let indexFailures = Count()
     /// Requests, by the rule that each has overridden.
     package let overrides = DatabaseMetrics.countsByRule()
     /// Requests that a rule would have refused or redacted, had the policy been enforced.

@@ -11,8 +11,10 @@ import RecordStore
 package struct IndexDefinition: Sendable {
     /// The extractor's version. Raise it, at a new cluster level, when any resource would get other terms.
     static let version: Int = 5
-    /// A resource whose terms take more is not indexed; every search of its type examines it.
-    static let termBytesMax = 4 << 20
+    /// A write of a resource with more terms is refused, because a group applies nothing else while it stores them.
+    package static let termsMax: Int = 250_000
+    /// Of one resource's terms, with repeats and two bytes for each length. One step of the indexer then fits into a log entry.
+    package static let termBytesMax: Int = 24 << 20
 
     private(set) var specs: [ParameterSpec] = []
     private var custom: [String: [Parameter]] = [:]
@@ -23,6 +25,9 @@ package struct IndexDefinition: Sendable {
     /// Whether some entries had the date terms of another zone when the pass began.
     let changesZone: Bool
     package let unindexed: UnindexedParameters
+    /// The digests of the custom parameters that are searched without the index, because they would take a stored resource
+    /// beyond `termBytesMax`.
+    package let excluded: Set<UInt64>
     let changes: IndexChanges
     /// The same in every release of one `version`, so they are not stored.
     private let services: ServiceTerms
@@ -31,8 +36,10 @@ package struct IndexDefinition: Sendable {
     init(
         _ specs: [ParameterSpec], _ services: ServiceTerms, inherited: Set<UInt64>?,
         zone: LocalZone = .utc, changesZone: Bool = false,
-        unindexed: UnindexedParameters, changes: IndexChanges = IndexChanges()
+        unindexed: UnindexedParameters, excluded: Set<UInt64> = [],
+        changes: IndexChanges = IndexChanges()
     ) {
+        self.excluded = excluded
         self.unindexed = unindexed
         self.changes = changes
         self.services = services
@@ -52,6 +59,11 @@ package struct IndexDefinition: Sendable {
         }
     }
 
+    /// With R4's parameters only.
+    package init(_ services: ServiceTerms) {
+        self.init([], services, inherited: nil, unindexed: UnindexedParameters())
+    }
+
     /// nil for a definition of another extractor version. The base then has no usable index, and the leader builds one.
     package init?(decoding bytes: Bytes, _ services: ServiceTerms) {
         guard let json = try? JSONParser.parse(bytes),
@@ -59,15 +71,17 @@ package struct IndexDefinition: Sendable {
             let listed = json["parameters"]?.array, let zone = LocalZone(json["zone"])
         else { return nil }
         // Without this member, the pass began over the entries of another version.
-        let digests: [JSONValue]? =
-            json["inheritsVersion5"] == true ? json["inherited"]?.array : nil
+        let inherited: JSONValue? = json["inheritsVersion5"] == true ? json["inherited"] : nil
+        func digests(_ list: JSONValue?) -> Set<UInt64>? {
+            list?.array.map { Set($0.compactMap { $0.string.flatMap { UInt64($0) } }) }
+        }
         self.init(
             listed.compactMap(ParameterSpec.init), services,
-            inherited: digests.map { Set($0.compactMap { $0.string.flatMap { UInt64($0) } }) },
+            inherited: digests(inherited),
             zone: zone, changesZone: json["changesZone"] == true,
             unindexed: UnindexedParameters(
                 Set(json["unindexed"]?.array?.compactMap(\.string) ?? [])),
-            changes: IndexChanges(json))
+            excluded: digests(json["excluded"]) ?? [], changes: IndexChanges(json))
     }
 
     var encoded: Bytes {
@@ -82,12 +96,16 @@ package struct IndexDefinition: Sendable {
         if !unindexed.names.isEmpty {
             json["unindexed"] = .array(unindexed.names.sorted().map { .string($0) })
         }
+        if !excluded.isEmpty {
+            json["excluded"] = .array(excluded.sorted().map { .string("\($0)") })
+        }
         changes.write(to: &json)
         return JSONValue.object(json).serialized()
     }
 
     func has(_ wanted: [ParameterSpec], _ omitted: UnindexedParameters) -> Bool {
-        wanted.map(\.digest) == specs.map(\.digest) && omitted == unindexed
+        wanted.map(\.digest).filter { !excluded.contains($0) } == specs.map(\.digest)
+            && omitted == unindexed
     }
 
     /// The types that the pass visits; nil for all records.
@@ -100,7 +118,7 @@ package struct IndexDefinition: Sendable {
         return state.cursor == nil ? Set(specs.map(\.digest)) : inherited
     }
 
-    /// The terms of a resource; none for a value that is not one.
+    /// The terms of a resource; none for a value that is not one, and nil beyond `termBytesMax`.
     ///
     /// - Parameter references: those of the resource, if the caller has them.
     package func terms(of resource: JSONObject?, key: Bytes, references: ReferenceScan? = nil)
@@ -118,13 +136,21 @@ package struct IndexDefinition: Sendable {
         var values: [ElementValue] = []
         // The bit of `id` is always set, so that a parameter without leading elements is never skipped.
         let present = node.presentElements | 1
-        func add(_ parameters: [Parameter]) {
+        var (bytes, measured): (Int, Int) = (0, 0)
+        func fits() -> Bool {
+            for at in measured..<terms.count { bytes += terms[at].count + 2 }
+            measured = terms.count
+            return bytes <= Self.termBytesMax
+        }
+        func add(_ parameters: [Parameter]) -> Bool {
             for parameter in parameters
             where parameter.leadingElements & present != 0 && !unindexed.contains(parameter) {
                 parameter.findValues(in: node, zone: zone, &values)
                 let (valueCount, termCount) = (values.count, terms.count)
                 while let value = values.popLast() {
                     Term.add(value, id: parameter.id, withWords: true, to: &terms)
+                    // The terms can take a hundred times the resource's memory.
+                    if terms.count - measured > 1_024, !fits() { return false }
                 }
                 guard valueCount > 0 else { continue }
                 if terms.count == termCount { terms.append(Term.make(parameter.id, .present)) }
@@ -132,9 +158,11 @@ package struct IndexDefinition: Sendable {
                     terms.append(Term.make(parameter.id, .repeated))
                 }
             }
+            return true
         }
-        add(Parameter.standard(of: type))
-        if let own = custom[type] { add(own) }
+        guard add(Parameter.standard(of: type)), add(custom[type] ?? []) else {
+            return DerivedTerms(key: key, terms: nil)
+        }
         if type == "Patient" {
             terms += NamePairs.terms(joining: terms) + TraceTerms.terms(of: resource, services)
         }
@@ -144,9 +172,7 @@ package struct IndexDefinition: Sendable {
         if scan.mayHaveOtherLinks || type == "Binary" {
             terms += ResourceLink.terms(of: node.json)
         }
-        guard terms.reduce(0, { $0 + $1.count }) <= Self.termBytesMax else {
-            return DerivedTerms(key: key, terms: nil)
-        }
+        guard fits() else { return DerivedTerms(key: key, terms: nil) }
         terms.sort { $0.lexicographicallyPrecedes($1) }
         var distinct: Int = 1
         for at in 1..<terms.count where terms[at] != terms[distinct - 1] {
@@ -155,6 +181,20 @@ package struct IndexDefinition: Sendable {
         }
         terms.removeLast(terms.count - distinct)
         return DerivedTerms(key: key, terms: terms)
+    }
+
+    /// The indexed parameters that have over 1,000 terms for a resource.
+    package func largeParameters(of resource: JSONObject?) -> [Parameter] {
+        guard let node = resource.flatMap({ FHIRNode(resource: .object($0)) }) else { return [] }
+        return (Parameter.standard(of: node.type.name) + (custom[node.type.name] ?? [])).filter {
+            parameter in
+            var terms: [Bytes] = []
+            return !unindexed.contains(parameter)
+                && parameter.values(in: node, zone: zone).contains {
+                    Term.add($0, id: parameter.id, withWords: true, to: &terms)
+                    return terms.count > 1_000
+                }
+        }
     }
 
     /// The targets of all relative references, except those of resources within a Bundle or Parameters.

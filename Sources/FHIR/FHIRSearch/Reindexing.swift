@@ -51,27 +51,26 @@ package enum Reindexing {
         return (records, next)
     }
 
-    /// Indexes these records, in several steps if their terms are large.
-    package static func steps(
-        of pass: UInt64, _ definition: IndexDefinition, over records: [Record],
-        _ advance: DerivedCommand.Advance
-    ) -> [DerivedCommand] {
-        var (steps, entries, bytes, from) = (
-            [DerivedCommand](), [DerivedCommand.Entry](), 0, advance.from
-        )
-        for record in records {
-            if bytes >= bytesMax {
-                steps.append(
-                    .step(pass: pass, entries: entries, advance: .init(from: from, to: record.key)))
-                (entries, bytes, from) = ([], 0, record.key)
-            }
-            let terms = definition.terms(of: record)
-            bytes += (terms.terms ?? []).reduce(record.key.count) { $0 + $1.count }
-            entries.append(DerivedCommand.Entry(revision: record.modRevision, terms: terms))
+    /// Indexes a record that is marked as failed, as earlier releases marked those with over 4 MiB of terms. If custom
+    /// parameters prevent that, it takes them out of the index instead. nil if neither helps.
+    package static func retry(_ record: Record, _ view: SearchView) throws -> (
+        command: DerivedCommand, excluded: [Parameter]
+    )? {
+        guard let state = view.indexState, let current = view.definition else { return nil }
+        let terms: DerivedTerms = current.terms(of: record)
+        if terms.terms != nil {
+            let entry = DerivedCommand.Entry(revision: record.modRevision, terms: terms)
+            return (.step(pass: state.pass, entries: [entry], advance: nil), [])
         }
-        return steps + [
-            .step(pass: pass, entries: entries, advance: .init(from: from, to: advance.to))
-        ]
+        // Every write needs the terms of a unique parameter.
+        let large: [Parameter] = current.largeParameters(of: record.resource).filter {
+            $0.isCustom && !$0.spec.isUnique
+        }
+        return try large.isEmpty
+            ? nil
+            : begin(view, zone: current.zone, excluding: large.map(\.spec.digest)).map {
+                ($0, large)
+            }
     }
 
     /// nil if the index is complete, or a pass has to wait for `nextVerification`.
@@ -85,11 +84,7 @@ package enum Reindexing {
     ) throws -> DerivedCommand? {
         // The rest of such an index may never arrive (docs/formats/ingestion.md, "Earlier restores").
         let restart: Bool = restart || view.indexState?.restoring?.isAbandoned == false
-        if let wanted = try newDefinition(view, zone: zone, restart: restart) {
-            return .begin(
-                generation: wanted.generation, definition: wanted.encoded,
-                replacing: view.indexState?.pass ?? 0)
-        }
+        if let begin = try begin(view, zone: zone, restart: restart) { return begin }
         guard let state = view.indexState, let current = view.definition else { return nil }
 
         var entries: [DerivedCommand.Entry] = []
@@ -104,7 +99,7 @@ package enum Reindexing {
         }
         // Pending records come first, but leave room for the pass.
         for key in try view.reader.unindexedKeys(
-            prefix: [], oversized: false, limit: (recordsMax + 1) / 2) where !isFull
+            limit: (recordsMax + 1) / 2) where !isFull
         {
             if let record = try view.reader.record(key) { add(record) }
         }
@@ -142,14 +137,26 @@ package enum Reindexing {
     }
 
     /// nil if no new pass is needed.
+    private static func begin(
+        _ view: SearchView, zone: LocalZone, restart: Bool = false, excluding more: [UInt64] = []
+    ) throws -> DerivedCommand? {
+        try newDefinition(view, zone: zone, restart: restart, excluding: more).map {
+            .begin(
+                generation: $0.generation, definition: $0.encoded,
+                replacing: view.indexState?.pass ?? 0)
+        }
+    }
+
     private static func newDefinition(
-        _ view: SearchView, zone local: LocalZone, restart: Bool
+        _ view: SearchView, zone local: LocalZone, restart: Bool, excluding more: [UInt64]
     ) throws -> IndexDefinition? {
         var (specs, unindexed) = (
             view.definition?.specs ?? [], view.definition?.unindexed ?? UnindexedParameters()
         )
+        var excluded: Set<UInt64> = view.definition?.excluded ?? []
         do {
             (specs, unindexed) = try view.wantedParameters()
+            excluded = restart ? [] : excluded.union(more).intersection(specs.map(\.digest))
         } catch let error as SearchError where error.kind == .indexing {
             // The SearchParameters are too many to read before they are indexed themselves.
         }
@@ -161,9 +168,13 @@ package enum Reindexing {
         // The verification derives the entries by the definition that they were made with.
         if state.verification?.cursor != nil {
             (specs, unindexed, zone) = (current.specs, current.unindexed, current.zone)
+            excluded = current.excluded
         }
         let visitsAll: Bool = restart || current.zone.name != zone.name
-        guard visitsAll || !current.has(specs, unindexed) else { return nil }
+        guard visitsAll || excluded != current.excluded || !current.has(specs, unindexed) else {
+            return nil
+        }
+        specs.removeAll { excluded.contains($0.digest) }
         let changes = IndexChanges(
             from: current, in: state, to: specs, unindexed, visitsAll: visitsAll)
         // Another version of the zone's rules would change the terms of every type.
@@ -171,7 +182,7 @@ package enum Reindexing {
         return IndexDefinition(
             specs, view.serviceTerms, inherited: current.complete(in: state), zone: zone,
             changesZone: current.zone != zone || current.changesZone && state.cursor != nil,
-            unindexed: unindexed, changes: changes)
+            unindexed: unindexed, excluded: excluded, changes: changes)
     }
 }
 

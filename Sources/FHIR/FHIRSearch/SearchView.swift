@@ -215,7 +215,7 @@ package final class SearchView {
     }
 
     /// The store discards the result of a read that was given up, so the error reaches no client.
-    func checkWanted() throws {
+    package func checkWanted() throws {
         if ownReader?.isAwaited?() == false {
             throw SearchError(.tooCostly, "The request was cancelled")
         }

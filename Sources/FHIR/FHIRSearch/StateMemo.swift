@@ -42,10 +42,10 @@ package final class StateMemo: Sendable {
         return found
     }
 
-    /// Includes the oversized records. The memo must describe the reader.
+    /// Includes the records whose indexing has failed. The memo must describe the reader.
     func unindexedKeys(prefix: Bytes, limit: Int, _ reader: RecordReader) throws -> [Bytes] {
         if indexedPrefixes.withLock({ $0.contains(prefix) }) { return [] }
-        let keys = try reader.unindexedKeys(prefix: prefix, oversized: true, limit: limit)
+        let keys = try reader.unindexedKeys(prefix: prefix, failed: true, limit: limit)
         if keys.isEmpty { indexedPrefixes.withLock { $0.append(prefix) } }
         return keys
     }

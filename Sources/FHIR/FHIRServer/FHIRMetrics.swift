@@ -194,6 +194,10 @@ package final class FHIRMetrics: Sendable {
                 "Entries of restored search indexes that differed from their resources.",
                 database.repairedIndexEntries.value),
             .gauge(
+                "spine_fhir_index_failures",
+                "Stored resources and custom parameters that the search index could not take.",
+                database.indexFailures.value),
+            .gauge(
                 "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
                 inFlight.value),
             .gauge(

@@ -40,6 +40,13 @@ extension Examination {
     }
 
     mutating func checkSearchParameters() {
+        if facts.scrapes.contains(where: { $0.value("spine_fhir_index_failures") ?? 0 > 0 }) {
+            report(
+                .warning, nil, "a stored resource is damaged or too large for the search index",
+                action:
+                    "Some searches of its type are slow. The leader's log names the resource, and any SearchParameter that was left out for it. Shorten or delete either, and then `POST $reindex`.",
+                .upgrades)
+        }
         let metric = "spine_fhir_faulty_search_parameters"
         guard facts.scrapes.flatMap({ $0[metric] }).contains(where: { $0.value > 0 }) else {
             return

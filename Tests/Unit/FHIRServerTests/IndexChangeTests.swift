@@ -39,7 +39,7 @@ import Testing
             }
         }
         guard view.indexState?.cursor == nil else { return outcomes }
-        let pending = try reader.unindexedKeys(prefix: [], oversized: false, limit: .max)
+        let pending = try reader.unindexedKeys(limit: .max)
         var rows = 0
         for key in try reader.keys(in: .everything, limit: .max) where !pending.contains(key) {
             let stored = try reader.derivedTerms(of: key)
@@ -84,7 +84,7 @@ import Testing
             #expect(try await fhir.send(.get, "$export", ["Prefer": "respond-async"]).status == 202)
             let reader = try fhir.service.reader()
             #expect(try !reader.keys(in: .prefix(Bytes("$export/".utf8)), limit: 1).isEmpty)
-            #expect(try reader.unindexedKeys(prefix: [], oversized: false, limit: 9) == [])
+            #expect(try reader.unindexedKeys(limit: 9) == [])
         }
     }
 

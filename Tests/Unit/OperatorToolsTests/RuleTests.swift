@@ -98,6 +98,7 @@ import Testing
             "warning certificates n2 signatures"
         ),
         (["spine_fhir_faulty_search_parameters": 1], "warning keyspaces - upgrades"),
+        (["spine_fhir_index_failures": 1], "warning keyspaces - upgrades"),
         ([#"spine_fhir_closed_copy{base="fhir"}"#: 1], "warning keyspaces - mirror"),
         (["spine_fhir_unverified_indexes": 1], "warning keyspaces - recovery"),
         (["spine_fhir_repaired_index_entries": 2], "critical keyspaces - recovery"),

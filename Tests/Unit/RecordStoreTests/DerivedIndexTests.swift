@@ -35,7 +35,7 @@ import Testing
             rows.append(
                 try posting.term + bytes(":") + reader.derivedEntry(at: posting.position).key)
         }
-        rows += try reader.unindexedKeys(prefix: [], oversized: true, limit: 99).map {
+        rows += try reader.unindexedKeys(failed: true, limit: 99).map {
             bytes("?") + $0
         }
         return rows.map { String(decoding: $0, as: UTF8.self) }.joined(separator: " ")

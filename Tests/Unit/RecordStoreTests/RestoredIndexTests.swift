@@ -97,7 +97,7 @@ import Testing
         static func index(of shard: Shard) throws -> [[Bytes]] {
             let reader = try shard.store.makeReader()
             let postings = try reader.postings(in: TermRange(lower: [], upper: [0xFF]))
-            var rows: [[Bytes]] = [try reader.unindexedKeys(prefix: [], oversized: true, limit: 99)]
+            var rows: [[Bytes]] = [try reader.unindexedKeys(failed: true, limit: 99)]
             while let posting = try postings.next() {
                 let entry = try reader.derivedEntry(at: posting.position)
                 rows.append([posting.term, entry.key] + entry.terms)

@@ -58,17 +58,17 @@ package struct ShardLoader: Sendable {
         /// By `VersionPosition.sortKey`: entries that have been derived, for `entryRows`.
         package var entries = PackedRows()
         /// Engine rows.
-        package var oversized = PackedRows()
+        package var failed = PackedRows()
 
         var bytes: Int {
-            tables.bytes.count + awaiting.bytes.count + entries.bytes.count + oversized.bytes.count
+            tables.bytes.count + awaiting.bytes.count + entries.bytes.count + failed.bytes.count
         }
 
         mutating func removeAll() {
             tables.bytes.removeAll(keepingCapacity: true)
             awaiting.bytes.removeAll(keepingCapacity: true)
             entries.bytes.removeAll(keepingCapacity: true)
-            oversized.bytes.removeAll(keepingCapacity: true)
+            failed.bytes.removeAll(keepingCapacity: true)
         }
     }
 

@@ -124,7 +124,7 @@ private struct IndexIntake {
         guard records <= restoring.records else { throw Self.fault("it has too many records") }
         switch kind {
         case .entry: try takeEntry(row, value)
-        case .pending, .oversized:
+        case .pending, .failed:
             let key = Bytes(row[start...])
             guard let live = try newest(key), live.record.modRevision <= restoring.revision,
                 try !isPending(key), try stored(layout.derived(overtaken: live.position)) == nil

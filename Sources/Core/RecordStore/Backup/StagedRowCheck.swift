@@ -188,7 +188,7 @@ struct StagedRowCheck {
             (postings, lastPosting) = (postings &- sum, Bytes(row[start...]))
         case .term, .loose, .retired, .overtaken:
             try require(false, "the search index has an unknown row")
-        case .pending, .oversized:
+        case .pending, .failed:
             indexed = (indexed.keys &- Self.hash(Bytes(row[start...])), nil)
         }
     }

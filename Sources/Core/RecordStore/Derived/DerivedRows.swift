@@ -8,12 +8,12 @@ package struct DerivedPosting: Sendable {
 }
 
 extension KeyLayout {
-    /// A live version's entry, or its `oversized` row.
+    /// A live version's entry, or its `failed` row.
     func derivedRow(
         of record: DerivedTerms, at position: VersionPosition, _ timestamp: HybridTimestamp
     ) -> (key: Bytes, value: Bytes) {
         guard let terms = record.terms else {
-            return (derived(.oversized, key: record.key), StoredIndexEntry.value)
+            return (derived(.failed, key: record.key), StoredIndexEntry.value)
         }
         let row = derived(entry: position)
         let value = DerivedValue.encode(under: row) { writer in

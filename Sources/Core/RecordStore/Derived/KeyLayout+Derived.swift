@@ -14,8 +14,8 @@ extension KeyLayout {
         case term = 4
         /// By key: a record that was written without terms of the current generation.
         case pending = 5
-        /// By key: a record with too many terms.
-        case oversized = 6
+        /// By key: a record whose terms could not be derived, such as a damaged one.
+        case failed = 6
         /// By its last posting.
         case block = 7
         /// By epoch, term and position: the loose postings of later epochs.

@@ -36,14 +36,13 @@ extension RecordReader {
     }
 
     /// Keys of live records that have no entry although the pass does not have to visit them.
-    ///
-    /// - Parameter oversized: include those that will never get one.
     package func unindexedKeys(
-        prefix: Bytes, oversized: Bool, limit: Int
+        prefix: Bytes = [], pending: Bool = true, failed: Bool = false, limit: Int
     ) throws(RecordReadFailure) -> [Bytes] {
         try read { shard throws(RecordStoreError) in
             var keys: [Bytes] = []
-            for kind in oversized ? [KeyLayout.DerivedRow.pending, .oversized] : [.pending] {
+            for kind in [KeyLayout.DerivedRow.pending, .failed]
+            where kind == .pending ? pending : failed {
                 let rows = TermRange.prefix(layout.derived(kind, key: prefix))
                 let cursor = try shard.tables.cursor(RawRange(lower: rows.lower, upper: rows.upper))
                 while let row = cursor.key, keys.count < limit {

@@ -3,8 +3,8 @@ import RecordModel
 
 /// Maintains the derived index.
 ///
-/// Invariant, once a pass has finished: every live record has exactly one of an entry, a `pending` row and an
-/// `oversized` row. During a pass, that holds for the keys before the cursor and those written since it began.
+/// Invariant, once a pass has finished: every live record has exactly one of an entry, a `pending` row and a
+/// `failed` row. During a pass, that holds for the keys before the cursor and those written since it began.
 extension ShardWriter {
     func perform(
         _ command: DerivedCommand, at timestamp: HybridTimestamp
@@ -167,7 +167,7 @@ extension ShardWriter {
             pending.delete(layout.derived(entry: position))
             return removePostings(terms, of: key, at: position, index.packing)
         }
-        for kind in [KeyLayout.DerivedRow.pending, .oversized] {
+        for kind in [KeyLayout.DerivedRow.pending, .failed] {
             let row = layout.derived(kind, key: key)
             if try tables.value(for: row) != nil { pending.delete(row) }
         }
@@ -207,8 +207,10 @@ extension ShardView {
             work += 1 + lengths.count / 8 + concerned.count
             guard work <= DerivedGuard.workMax else { return false }
             guard !concerned.isEmpty, let newest = try newest(key) else { continue }
-            let terms = try derivedEntry(at: newest.position)?.terms.sorted { $0.precedes($1) }
-            work += (terms?.count ?? 0) / (concerned.allSatisfy(\.isUnion) ? 8 : 1)
+            let entry: DerivedEntry? = try derivedEntry(at: newest.position)
+            work += (entry?.termCount ?? 0) / (concerned.allSatisfy(\.isUnion) ? 8 : 1)
+            let terms: [Bytes]? =
+                work > DerivedGuard.workMax ? nil : entry?.terms.sorted { $0.precedes($1) }
             for query in concerned where newest.record.modRevision > query.since {
                 if !query.isUnion { work += query.clauses.reduce(0) { $0 + $1.count } }
                 guard let terms, work <= DerivedGuard.workMax else { return false }

@@ -66,7 +66,7 @@ extension RecordReader {
         case .unindexed:
             page.nextKey = if let index = try derivedState() { index.cursor } else { [] }
             page.count = UInt64(
-                try unindexedKeys(prefix: [], oversized: false, limit: TransferRead.keysMax).count)
+                try unindexedKeys(limit: TransferRead.keysMax).count)
         }
         return page
     }

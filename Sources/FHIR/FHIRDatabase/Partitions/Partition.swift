@@ -153,17 +153,19 @@ package struct Partition: Sendable {
             try await submit(
                 .indexed(txn, generation: definition.generation, terms: terms, guards: guards))
         }
-        func terms(_ operation: Operation) -> [DerivedTerms] {
-            if case .txn(let nested) = operation { return nested.success.flatMap(terms) }
-            guard case .put(let put) = operation else { return [] }
+        var terms: [DerivedTerms] = []
+        func add(_ operation: Operation) throws(FHIRFailure) {
+            if case .txn(let nested) = operation { for inner in nested.success { try add(inner) } }
+            guard case .put(let put) = operation else { return }
             let filing: Filing? = filings[put.key]
             let tree: JSONObject? =
                 filing?.tree
                 ?? ResourceKey(put.key).flatMap { _ in try? JSONParser.parse(put.value).object }
-            return [definition.terms(of: tree, key: put.key, references: filing?.references)]
+            terms.append(try definition.terms(ofWritten: tree, key: put.key, filing))
         }
+        for operation in txn.success { try add(operation) }
         do {
-            return try await send(txn.success.flatMap(terms))
+            return try await send(terms)
         } catch  where error.kind == .oversized {
             // The resources may fit into a log entry without their terms. The indexer then adds those.
             return try await send([])

@@ -24,7 +24,7 @@ struct ReindexCall: PartitionCall {
         let steps = max(8, Self.countingStepsMax / partition.db.layout.all.count)
         return try await partition.withView { view in
             let reader = try view.reader
-            let pending = try reader.unindexedKeys(prefix: [], oversized: false, limit: 1)
+            let pending = try reader.unindexedKeys(limit: 1)
             let isCurrent: Bool =
                 try view.isIndexed && pending.isEmpty && view.indexesCurrentParameters()
                 && view.hasCompleteDirectory()

@@ -45,16 +45,18 @@ package struct LoadRules: Sendable {
     private let now: Int64
     private let level: ClusterLevel
     private let profiles = ProfileCache()
+    private let index: IndexDefinition
     private let refused: [RecordOwner]
     private let patientWarnings: PatientWarnings
 
     /// - Parameter refused: the services whose records need side records. A refusal names the first that claims one.
     package init(
-        _ member: Spine_V1_LoadRules, base: String, level: ClusterLevel,
+        _ member: Spine_V1_LoadRules, base: String, level: ClusterLevel, terms: ServiceTerms,
         refusing refused: [RecordOwner],
         patientWarnings: @escaping PatientWarnings
     ) {
         (self.refused, self.patientWarnings) = (refused, patientWarnings)
+        index = IndexDefinition(terms)
         mode = ValidationMode(rawValue: member.validation) ?? .strict
         let url = member.baseURL.isEmpty ? nil : "\(FHIRBase.root(of: member.baseURL))/\(base)"
         let atMembers: [String] = member.origins.map { "\($0)/\(base)" }
@@ -101,6 +103,10 @@ package struct LoadRules: Sendable {
         let (put, bytesMax) = (resource.put(at: level), RecordLimits().valueBytesMax)
         guard put.terms.reduce(put.value.count, { $0 + $1.name.count + $1.value.count }) <= bytesMax
         else { throw Self.refusal("a resource of more than \(bytesMax >> 20) MiB") }
+        // R4's parameters cannot take a shorter resource to the limits.
+        if put.value.count > 32 << 10 {
+            _ = try index.terms(ofWritten: resource.tree, key: put.key, resource.filing)
+        }
         return (put, resource.filing)
     }
 

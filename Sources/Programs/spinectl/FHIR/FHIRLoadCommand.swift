@@ -97,7 +97,7 @@ struct FHIRLoadCommand: AsyncParsableCommand {
             start: (discardInterrupted ? nil : begun) ?? member.microseconds, rules: member,
             level: level, workspace: workspace)
         let rules = LoadRules(
-            member, base: base, level: level,
+            member, base: base, level: level, terms: .nhs,
             refusing: [NHSService.nrl, NHSService.eps, NHSService.scr],
             patientWarnings: LoadedPatient.warnings)
         let report = FHIRReport()

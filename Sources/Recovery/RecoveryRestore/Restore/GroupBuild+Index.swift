@@ -25,7 +25,7 @@ extension GroupBuild {
         var missing: (lower: Bytes, upper: Bytes?)?
         if loader.index?.derivedAfter ?? .none > .none { missing = ([], nil) }
         if let archive {
-            let isUnchanged = lanes.allSatisfy { $0.entries.count + $0.oversized.count == 0 }
+            let isUnchanged = lanes.allSatisfy { $0.entries.count + $0.failed.count == 0 }
             let audit = try await audit(
                 archive, copyingTo: isUnchanged ? copy : nil)
             if accepts(audit) {
@@ -82,7 +82,7 @@ extension GroupBuild {
     func streamDerived(_ plan: IndexPlan, to emit: @escaping Emit) async throws -> UInt64 {
         guard loader.index != nil else { return 0 }
         let (digest, runs) = try await streamEntries(plan, to: emit)
-        try await drain(try await cursor(of: lanes.map(\.oversized)), to: emit)
+        try await drain(try await cursor(of: lanes.map(\.failed)), to: emit)
         try await streamPostings(plan, runs, to: emit)
         return digest
     }

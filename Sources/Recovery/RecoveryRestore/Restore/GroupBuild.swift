@@ -20,7 +20,7 @@ package final class GroupBuild: @unchecked Sendable {
     /// The sorters of one running job, as in `ShardLoader.Output`.
     struct Lane: Sendable {
         var tables: ExternalSorter
-        let awaiting, entries, oversized: ExternalSorter
+        let awaiting, entries, failed: ExternalSorter
         /// Only stores the runs of `ShardLoader.entryRows`.
         let postings: ExternalSorter
 
@@ -28,7 +28,7 @@ package final class GroupBuild: @unchecked Sendable {
             try tables.add(output.tables)
             try awaiting.add(output.awaiting)
             try entries.add(output.entries)
-            try oversized.add(output.oversized)
+            try failed.add(output.failed)
         }
     }
 
@@ -67,7 +67,7 @@ package final class GroupBuild: @unchecked Sendable {
         lanes = (0..<Self.jobsMax).map { _ in
             Lane(
                 tables: sorter(loader.index == nil ? 2 * bytes : bytes), awaiting: sorter(bytes),
-                entries: sorter(bytes), oversized: sorter(bytes),
+                entries: sorter(bytes), failed: sorter(bytes),
                 postings: sorter(0))
         }
     }

@@ -81,7 +81,7 @@ import Testing
         try shard.finish(1, committed: 5_000)
         #expect(
             try shard.store.makeReader().unindexedKeys(
-                prefix: bytes("p"), oversized: false, limit: 1
+                prefix: bytes("p"), limit: 1
             ).isEmpty == (generation == 7))
     }
 

@@ -56,8 +56,8 @@ extension ShardLoader {
     /// Above the state and the definition in table `derived`, and below its other rows.
     package var keyBeforeEntries: Bytes { layout.derived(.entry) }
 
-    /// Stands for the terms of an oversized record in a sample. It is no valid list.
-    private static let oversizedSample: Bytes = [0xFF]
+    /// Stands for the terms of a failed record in a sample. It is no valid list.
+    private static let failedSample: Bytes = [0xFF]
 
     /// Matches archived entries with the rows of `Output.awaiting`.
     package func join(_ slice: IndexSlice) throws -> Join {
@@ -159,8 +159,8 @@ extension ShardLoader {
         of record: Record, at position: VersionPosition, _ index: Index, to rows: inout Output
     ) {
         guard let terms = index.terms(record).terms else {
-            return rows.oversized.append(
-                layout.derived(.oversized, key: record.key), StoredIndexEntry.value)
+            return rows.failed.append(
+                layout.derived(.failed, key: record.key), StoredIndexEntry.value)
         }
         var value = Self.head(of: record)
         value.writeList(terms) { $0.writeLengthPrefixed($1) }
@@ -176,7 +176,7 @@ extension ShardLoader {
         if let terms = expected?.terms {
             list.writeList(terms) { $0.writeLengthPrefixed($1) }
         } else if expected != nil {
-            list.writeRaw(Self.oversizedSample)
+            list.writeRaw(Self.failedSample)
         }
         value.writeLengthPrefixed(list.bytes)
         rows.awaiting.append(position.sortKey, value.bytes)
