@@ -48,6 +48,10 @@ package final class PartitionReads {
     /// The partition of the view's reader; nil if it has none.
     package let own: Int?
     package private(set) var missing: Set<Request> = []
+    /// The lookups so far that had no reply, and those whose reply was only a sample, with repeats. A step that waits for
+    /// another compares them before and after that. If it waited for `missing` to be empty, each run would allow one such step.
+    private(set) var unanswered: Int = 0
+    private(set) var sampled: Int = 0
     package private(set) var lacksDefinitions = false
     /// If set, it collects the absent claims and the prefixes of the markers that have spared the view some partitions.
     package var directoryReads: Set<Bytes>?
@@ -58,7 +62,11 @@ package final class PartitionReads {
     }
 
     func reply(to request: Request) throws -> Lookup.Reply? {
-        if let reply = known.replies[request] { return reply }
+        if let reply = known.replies[request] {
+            if reply.isTooLarge { sampled += 1 }
+            return reply
+        }
+        unanswered += 1
         missing.insert(request)
         // A scan whose matches all await replies would never fill its page. The bound doubles with each run.
         guard missing.count < 256 + known.replies.count else { throw Incomplete() }

@@ -27,6 +27,8 @@ package struct PartitionReading: Sendable {
 package final class PartitionState {
     /// With more changes to examine, all count as relevant.
     private static let changesMax = 512
+    /// The same for the tests of all searches together, since a join makes a search for each of its candidates.
+    private static let testsMax: Int = 16 * changesMax
     /// Stands for the commit time of a prepared version.
     static let unknownTime = UInt64.max
     /// Thrown by a criterion that needs that time.
@@ -51,6 +53,7 @@ package final class PartitionState {
 
     private var preparedVersions: [Bytes: [Resource]] = [:]
     private var changedVersions: [VersionPosition: [Resource]] = [:]
+    private var tests: Int = 0
     private var finished: [LoggedChange]?
     private var recent: [LoggedChange]?
     private var later: (applied: [LoggedChange], prepared: [RecordWrite])?
@@ -97,7 +100,9 @@ package final class PartitionState {
             }
         }
         func concerns(_ change: LoggedChange) throws -> Bool {
-            try change.key.starts(with: prefix) && versions(around: change).contains(where: matches)
+            guard change.key.starts(with: prefix) else { return false }
+            tests += 1
+            return try tests > Self.testsMax || versions(around: change).contains(where: matches)
         }
         if isProvisional {
             let (applied, prepared) = try laterWrites()

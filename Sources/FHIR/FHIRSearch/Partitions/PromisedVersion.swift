@@ -77,11 +77,16 @@ package enum PromisedVersion {
 extension SearchView {
     /// For a number that is not one of the key's revisions: the `PromisedVersion`, whose record has that number. nil if
     /// there is none, or it is outside the confinement.
-    package func promisedVersion(of key: Bytes, _ number: Revision) throws -> (
-        partition: Int, version: RecordVersion
-    )? {
+    ///
+    /// - Parameter unanswered: that of `partitions` before the revision was looked up.
+    package func promisedVersion(of key: Bytes, _ number: Revision, after unanswered: Int = 0)
+        throws -> (
+            partition: Int, version: RecordVersion
+        )?
+    {
         // With lookups outstanding, the number may yet turn out to be a revision of the key.
-        guard partitions?.missing.isEmpty == true, let partition = try location(of: key)?.partition,
+        guard partitions?.unanswered == unanswered,
+            let partition = try location(of: key)?.partition,
             let note = try ask(partition, .version(PromisedVersion.noteKey(key), before: nil))?
                 .versions.first,
             note.modRevision > number,

@@ -68,8 +68,10 @@ extension SearchView {
     /// The resource as one revision wrote it; nil if that is missing or hidden.
     package func resource(_ key: Bytes, version: Revision) throws -> Resource? {
         guard version > .none, version.rawValue < .max else { return nil }
+        let unanswered: Int = partitions?.unanswered ?? 0
         if let found = try resource(key, modRevision: version) { return found }
-        guard let (partition, promised) = try promisedVersion(of: key, version) else { return nil }
+        guard let (partition, promised) = try promisedVersion(of: key, version, after: unanswered)
+        else { return nil }
         return try resource(promised, from: partition).flatMap { try screened($0) }
     }
 
@@ -180,8 +182,10 @@ extension SearchView {
         guard let partitions, var selection = try selection(type, criteria) else { return false }
         var isFound = false
         selection.readsIndex = false
+        let (unanswered, sampled): (Int, Int) = (partitions.unanswered, partitions.sampled)
         let sample = try foreignCandidates(selection, limit: Lookup.sampleCount, orSample: true)
-        for foreign in partitions.missing.isEmpty ? [sample, nil] : [sample] where !isFound {
+        let hasMore: Bool = partitions.unanswered == unanswered && partitions.sampled > sampled
+        for foreign in hasMore ? [sample, nil] : [sample] where !isFound {
             selection.foreign = foreign
             _ = try visit(selection, workMax: .max) { _ in
                 isFound = true

@@ -156,7 +156,10 @@ extension SearchView {
 
     private func matches(_ resource: Resource, _ criteria: [Criterion]) throws -> Bool {
         try charge(criteria.count)
+        // A negation holds while its lookups have no reply. Such matches would fill the page, and end each run early.
+        let unanswered: Int? = partitions?.unanswered
         return try criteria.allSatisfy { try $0.matches(Subject(resource)) }
+            && partitions?.unanswered == unanswered
     }
 
     /// Calls `body` with each match in order, until it returns false.
