@@ -9,10 +9,14 @@ import secrets
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import pytest
+from FHIR.index_size_test import serving
+from FHIR.large_resources_test import LARGE, is_indexed
 from Harness.calls import eventually, failure
 from Harness.checks import check
 from Harness.cluster import log
 from lib import fhir, records
+from Recovery.support import Site
 
 FAMILY = [records.clause((b"Patient.family", "exact", b"okafor"))]
 
@@ -107,3 +111,22 @@ def test_record_terms_end_when_the_level_rises(clusters, pytestconfig):
         eventually("level 6", lambda: [term["name"] for term in client.record(create(new, next(numbers)))["terms"]] == [b"_method"])
         assert race(cluster, range(43)) > keys
     assert not any("CORRUPT" in log(node) for node in cluster.nodes)
+
+
+@pytest.mark.full
+def test_what_the_release_left_out_of_the_index_is_indexed(clusters, pytestconfig):
+    if not (released := pytestconfig.option.released):
+        pytest.skip("needs --released")
+    site, cluster = Site(clusters), clusters.new(nodes=1, sandbox=False)
+    node, point = cluster.nodes[0], site.path("point")
+    choose_program(cluster, node, released, old=True)
+    cluster.serve()
+    server = serving(cluster, "fhir")
+    assert server.put("Patient/large", LARGE).status == 201 and not is_indexed(server)
+    cluster.ok("backup", "create", point, "--recipient", site.recipient)
+    choose_program(cluster, node, released, old=False)
+    cluster.restart(node)
+    cluster.wait_serving()
+    eventually("its entry", lambda: is_indexed(serving(cluster, "fhir")))
+    with site.restored(point) as restored:
+        assert is_indexed(serving(restored, "fhir"))

@@ -1,4 +1,5 @@
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import Testing
 

@@ -1,0 +1,79 @@
+"""A resource is indexed whole, or its write is refused."""
+
+import json
+import re
+import uuid
+
+import pytest
+from FHIR.index_size_test import SECONDS, ids, serving
+from Harness.checks import check
+from Harness.cluster import BASES, LONG_BASES
+from lib import fhir, reindexing
+from Recovery.support import Site
+
+SYSTEM = "https://hospital.example/fhir/Id/patient-administration-system"
+# Release 0.5.0 leaves it out of the index.
+LARGE = {"resourceType": "Patient", "id": "large", "identifier": [{"system": SYSTEM, "value": f"{n:010}"} for n in range(60_000)]}
+SMALL = {"resourceType": "Patient", "id": "small", "gender": "male"}
+TOO_LARGE = {"resourceType": "Basic", "id": "b", "code": {"coding": [{"code": str(n)} for n in range(250_000)]}}
+
+
+def resources_read(server, query, expected):
+    response = server.get(query, Prefer="explain")
+    assert ids(response) == expected, query
+    return int(re.search(r"resources=(\d+)", response.headers["x-search-plan"])[1])
+
+
+def is_indexed(server):
+    """Whether a search finds LARGE, and a search for nobody does not read it."""
+    assert ids(server.get("Patient?identifier=0000059999&_elements=id")) == ["large"]
+    return resources_read(server, "Patient?identifier=nobody", []) == 0
+
+
+@pytest.mark.parametrize("base", LONG_BASES)
+def test_a_large_patient_costs_other_searches_nothing(clusters, base):
+    server = serving(clusters.serving(nodes=1), base)
+    assert server.put("Patient/large", LARGE).status == 201
+    assert is_indexed(server)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("base", BASES)
+def test_too_many_terms_are_refused(clusters, base, tmp_path):
+    cluster = clusters.serving(nodes=1)
+    server, cause = serving(cluster, base), "250001 index terms, and the limit is 250000. Give it fewer values for 'code'"
+    response = server.put("Basic/b", TOO_LARGE)
+    assert response.status == 422 and cause in response.body.decode(), response
+    entries = [{"resource": each, "request": {"method": "PUT", "url": f"{each['resourceType']}/{each['id']}"}} for each in (SMALL, TOO_LARGE)]
+    with check("a transaction stores nothing"):
+        response = server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries})
+        assert response.status == 422 and cause in response.body.decode(), response
+        assert server.get("Patient/small").status == 404
+    with check("a batch stores its other entries"):
+        response = server.post("", {"resourceType": "Bundle", "type": "batch", "entry": entries})
+        assert [entry["response"]["status"][:3] for entry in json.loads(response.body)["entry"]] == ["201", "422"]
+    with check("a first load"):
+        (tmp_path / "basic.ndjson").write_text(json.dumps(TOO_LARGE))
+        cluster.refuses("fhir", "load", tmp_path / "basic.ndjson", "--base", "fhir-new", saying=cause)
+
+
+@pytest.mark.full
+def test_the_largest_group_is_replicated_and_restored(clusters):
+    site = Site(clusters)
+    source, point = site.cluster(nodes=3), site.path("point")
+    server = serving(source, "fhir")
+    members = [f"Patient/{uuid.UUID(int=n * 7919 << 64)}-{'x' * 27}" for n in range(124_990)]
+    group = {"resourceType": "Group", "id": "g", "type": "person", "actual": True, "member": [{"entity": {"reference": each}} for each in members]}
+    response = server.put("Group/g", json.dumps(group, separators=(",", ":")).encode(), Prefer="return=minimal")
+    assert response.status == 201, response
+    reindexing.wait_complete(server, SECONDS)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
+    source.ctl().ok("backup", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-past")
+    with site.restored(point) as restored:
+        for url in (source.nodes[1].fhir, source.nodes[0].fhir + "-past", restored.nodes[0].fhir):
+            server = fhir.Server(url, SECONDS)
+            reindexing.wait_complete(server, SECONDS)
+            reindexing.wait_verified(server, SECONDS)
+            assert not reindexing.progress(server).get("repaired")
+            assert ids(server.get(f"Group?member={members[-1]}&_elements=id")) == ["g"]
+            assert resources_read(server, "Group?type=animal", []) == 0
