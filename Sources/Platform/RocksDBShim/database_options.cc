@@ -6,6 +6,7 @@
 
 #include <rocksdb/listener.h>
 #include <rocksdb/statistics.h>
+#include <rocksdb/version.h>
 #include <rocksdb/write_buffer_manager.h>
 
 #include <algorithm>
@@ -91,6 +92,12 @@ rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
     options.avoid_flush_during_shutdown = true;
     // fdatasync: it covers the length of a file, which is all of the metadata that a read needs.
     options.use_fsync = false;
+
+    // Nothing reads the database's ID or `OPTIONS`. Later versions changed these two defaults.
+    options.write_dbid_to_manifest = false;
+#if ROCKSDB_MAJOR < 10
+    options.fail_if_options_file_error = false;
+#endif
 
     options.stats_dump_period_sec = 0;
     options.stats_persist_period_sec = 0;

@@ -1,6 +1,7 @@
 #include "file_encryption.h"
 
 #include "file_checks.h"
+#include "manifest.h"
 
 #include <algorithm>
 #include <cstring>
@@ -19,7 +20,6 @@ using Guard = std::lock_guard<std::mutex>;
 namespace {
 
 std::string name_of(const std::string &path) { return path.substr(path.find_last_of('/') + 1); }
-bool is_manifest(const std::string &path) { return name_of(path).rfind("MANIFEST-", 0) == 0; }
 /// The other files are CURRENT, IDENTITY, LOCK, OPTIONS and an empty write-ahead log.
 bool holds_records(const std::string &path) { return has_suffix(path, ".sst") || is_manifest(path); }
 
@@ -37,27 +37,6 @@ IOStatus sync_directory(const std::string &path) {
     IOStatus status = FileSystem::Default()->NewDirectory(path, IOOptions(), &directory, nullptr);
     return status.ok() ? directory->Fsync(IOOptions(), nullptr) : status;
 }
-
-class LoadedFile final : public rocksdb::FSSequentialFile {
-   public:
-    explicit LoadedFile(std::string content) : content_(std::move(content)) {}
-
-    IOStatus Read(
-        size_t count, const IOOptions &, Slice *result, char *scratch, IODebugContext *) override {
-        *result = Slice(scratch, content_.copy(scratch, count, position_));
-        position_ += result->size();
-        return IOStatus::OK();
-    }
-
-    IOStatus Skip(uint64_t count) override {
-        position_ += std::min<uint64_t>(count, content_.size() - position_);
-        return IOStatus::OK();
-    }
-
-   private:
-    const std::string content_;
-    size_t position_ = 0;
-};
 
 /// An ingestion reopens its tables to sync them. A write would store clear text.
 class SyncOnlyFile final : public FSWritableFile {

@@ -3,17 +3,19 @@
 #include "scan_guard.h"
 
 #include <rocksdb/version.h>
+#if ROCKSDB_MAJOR > 7
+#include <rocksdb/advanced_cache.h>
+#endif
 
 #include <string>
 #include <utility>
 
 using rocksdb::Cache;
-
-#if ROCKSDB_MAJOR == 7 && ROCKSDB_MINOR == 8
-
 using rocksdb::Slice;
 
 namespace {
+
+#if ROCKSDB_MAJOR == 7 && ROCKSDB_MINOR == 8
 
 /// The overloads for a secondary cache are inherited: they call the ones here.
 class GuardedCache final : public Cache {
@@ -67,17 +69,29 @@ class GuardedCache final : public Cache {
     const std::shared_ptr<Cache> cache_;
 };
 
+#elif ROCKSDB_MAJOR > 8 || (ROCKSDB_MAJOR == 8 && ROCKSDB_MINOR >= 7)
+
+/// These versions report the errors of scans themselves.
+class GuardedCache final : public rocksdb::CacheWrapper {
+   public:
+    using CacheWrapper::CacheWrapper;
+
+    const char *Name() const override { return target_->Name(); }
+
+    rocksdb::Status Insert(
+        const Slice &key, ObjectPtr value, const CacheItemHelper *helper, size_t charge, Handle **handle,
+        Priority priority, const Slice &compressed, rocksdb::CompressionType type) override {
+        if (!is_reading_thread) priority = Priority::LOW;
+        return target_->Insert(key, value, helper, charge, handle, priority, compressed, type);
+    }
+};
+
+#else
+#error "This RocksDB version can lose read errors in scans. Use 7.8, or 8.7 or later."
+#endif
+
 }  // namespace
 
 std::shared_ptr<Cache> make_guarded_cache(std::shared_ptr<Cache> cache) {
     return std::make_shared<GuardedCache>(std::move(cache));
 }
-
-#elif ROCKSDB_MAJOR > 8 || (ROCKSDB_MAJOR == 8 && ROCKSDB_MINOR >= 7)
-
-// These versions report the errors themselves.
-std::shared_ptr<Cache> make_guarded_cache(std::shared_ptr<Cache> cache) { return cache; }
-
-#else
-#error "This RocksDB version can lose read errors in scans. Use 7.8, or 8.7 or later."
-#endif

@@ -1,8 +1,11 @@
 #include "guarded_files.h"
 
 #include "disk_wait.h"
+#include "manifest.h"
 #include "memory_only.h"
 #include "scan_guard.h"
+
+#include <rocksdb/version.h>
 
 #include <atomic>
 #include <cstring>
@@ -82,14 +85,28 @@ class GuardedFileSystem final : public rocksdb::FileSystemWrapper {
     /// (facebook/rocksdb#12865).
     IOStatus DeleteFile(
         const std::string &path, const rocksdb::IOOptions &options, IODebugContext *debug) override {
-        const size_t name = path.rfind('/') + 1;
-        if (path.compare(name, 9, "MANIFEST-") == 0) {
+        if (is_manifest(path)) {
+            const size_t name = path.rfind('/') + 1;
             std::string current;
             IOStatus status = rocksdb::ReadFileToString(target(), path.substr(0, name) + "CURRENT", &current);
             if (!status.ok() && !status.IsPathNotFound()) return status;
             if (current == path.substr(name) + "\n") return IOStatus::IOError("CURRENT names", path);
         }
         return target()->DeleteFile(path, options, debug);
+    }
+
+    IOStatus NewSequentialFile(
+        const std::string &path, const rocksdb::FileOptions &options,
+        std::unique_ptr<rocksdb::FSSequentialFile> *result, IODebugContext *debug) override {
+        if (ROCKSDB_MAJOR >= 9 || !is_manifest(path)) {
+            return target()->NewSequentialFile(path, options, result, debug);
+        }
+        std::string content;
+        IOStatus status = rocksdb::ReadFileToString(target(), path, &content);
+        if (!status.ok()) return status;
+        replace_unknown_key_types(content);
+        *result = std::make_unique<LoadedFile>(std::move(content));
+        return status;
     }
 
     IOStatus NewRandomAccessFile(

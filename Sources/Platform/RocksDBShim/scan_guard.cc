@@ -1,8 +1,14 @@
 #include "scan_guard.h"
 
+#include <rocksdb/version.h>
+
 using rocksdb::Status;
 
 void ScanGuard::prepare(rocksdb::ReadOptions &options) {
+#if ROCKSDB_MAJOR > 7
+    // As in 7.8. With it, an iterator pins the cached blocks ahead of it, outside any budget.
+    options.auto_readahead_size = false;
+#endif
     options.table_filter = [](const rocksdb::TableProperties &) {
         if (active_) active_->is_opening_table_ = false;
         return true;

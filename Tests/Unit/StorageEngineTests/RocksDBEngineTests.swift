@@ -200,7 +200,7 @@ import Testing
         let old = try Data(contentsOf: URL(fileURLWithPath: log + ".old"))
         #expect(old == full)
         let lines = try String(contentsOfFile: log, encoding: .utf8)
-        #expect(lines.contains("RocksDB version: 7.8"))
+        #expect(["7.8", "9.10"].contains { lines.contains("RocksDB version: \($0)") })
         #expect(lines.utf8.count < 1 << 20)
     }
 
