@@ -1,14 +1,13 @@
-import BackupRepository
 import Cryptography
 import Foundation
 import ObjectStorage
 import Primitives
 import RecordModel
 import RecordStore
-import StoreAPI
 import Synchronization
 import Testing
 
+@testable import BackupRepository
 @testable import RecoveryRepository
 @testable import RecoveryRestore
 
@@ -68,21 +67,34 @@ private func put(_ key: String, needing objects: [DocumentObject]) -> RecordMode
     return .put(PutRequest(key: Bytes(key.utf8), value: [1], terms: terms.sorted()))
 }
 
+private let checked = DocumentPacker.Form.shared { _ in true }
+private let unchecked = DocumentPacker.Form.shared { _ in false }
+
+extension MemoryBucket {
+    fileprivate var copies: [String] { keys.filter { $0.hasPrefix(DocumentCopies.prefix) } }
+}
+
 extension Archive {
     /// - Returns: the documents that it lacks.
     @discardableResult
-    fileprivate func point(with bucket: DocumentBucket) async throws -> [DocumentUse] {
+    fileprivate func point(
+        with bucket: DocumentBucket, as form: DocumentPacker.Form = .packed,
+        lockSeconds: Int64? = nil
+    ) async throws -> [DocumentUse] {
         var draft: ChainManifest = try await cutPoint()
-        let policy = SealingPolicy(recipients: [identity.recipient], keepSeconds: 1, lockMode: nil)
+        let policy = SealingPolicy(
+            recipients: [identity.recipient], keepSeconds: lockSeconds ?? 1,
+            lockMode: lockSeconds.map { _ in .compliance })
         var packer = DocumentPacker(
             .point, store: self.bucket, policy: policy, now: shard.now, packBytes: 300)
         var export = try shard.store.makeReader().exportRows()
         while !export.isAtEnd {
             try packer.note(try export.nextRows(maxBytes: 500))
-            if export.count % 3 == 0 { try await packer.copy(from: bucket, as: .packed) }
+            if export.count % 3 == 0 { try await packer.copy(from: bucket, as: form) }
         }
-        try await packer.copy(from: bucket, as: .packed)
+        try await packer.copy(from: bucket, as: form)
         draft.keyspaces[0].documents = try await packer.finish()
+        if case .shared = form { draft.formatVersion = 6 }
         try await append(draft)
         return packer.lost
     }
@@ -104,8 +116,8 @@ extension Archive {
 }
 
 @Suite struct DocumentBackupTests {
-    @Test(arguments: 0..<4 as Range<UInt64>)
-    func everyVersionsDocumentsAreFoundAndComeBack(seed: UInt64) async throws {
+    @Test(arguments: 0..<4 as Range<UInt64>, [false, true])
+    func everyVersionsDocumentsAreFoundAndComeBack(seed: UInt64, isShared: Bool) async throws {
         var random = SeededGenerator(seed: seed)
         let (archive, documents) = (try Archive(), Documents())
         var expected: Set<DocumentUse> = []
@@ -136,7 +148,8 @@ extension Archive {
         }
         #expect(Set(found) == expected && found.count == expected.count)
 
-        #expect(try await archive.point(with: documents.bucket) == [])
+        #expect(
+            try await archive.point(with: documents.bucket, as: isShared ? checked : .packed) == [])
         #expect(try await archive.problems(opening: true) == [])
         let (target, lacking) = try await archive.restoreDocuments()
         #expect(lacking == [])
@@ -168,7 +181,7 @@ extension Archive {
         #expect(try await target.damage(of: early, readsContent: true) == nil)
     }
 
-    @Test func theDefaultTotalOfDocumentsFitsIntoAManifest() async throws {
+    @Test func theTotalBeforeLevelSixFitsIntoAManifest() async throws {
         let (archive, documents) = (try Archive(), Documents())
         try archive.shard.change([put("Binary/a", needing: [try await documents.add(bytes: 50)])])
         try await archive.point(with: documents.bucket)
@@ -193,6 +206,194 @@ extension Archive {
         #expect(try await archive.problems(opening: true).count == 1)
         let lacking: [String]? = try await archive.restoreDocuments().lacking?.map(\.resource)
         #expect(lacking == (isList ? nil : ["Binary/a"]))
+    }
+}
+
+@Suite struct SharedDocumentTests {
+    private let archive: Archive
+    private let documents = Documents()
+
+    init() throws { archive = try Archive() }
+
+    private func add(_ name: String, bytes: Int = 50) async throws -> DocumentObject {
+        let object = try await documents.add(bytes: bytes)
+        try archive.shard.change([put("Binary/\(name)", needing: [object])])
+        return object
+    }
+
+    private func key(_ object: DocumentObject, copy: Int = 0, part: Int = 0) -> String {
+        "documents/\(object.name.prefix(3))/\(object.name).\(copy).\(part)"
+    }
+
+    /// Removes every version of the record.
+    private func erase(_ name: String) throws {
+        let range = KeyRange.key(Bytes("Binary/\(name)".utf8))
+        try archive.shard.change([.deleteRange(DeleteRangeRequest(range: range))])
+        try archive.shard.change([put("Patient/\(name)", [1])])
+        try archive.shard.run(.compact(through: archive.shard.store.revision))
+    }
+
+    @discardableResult
+    private func prune(_ trust: Trust = Trust(), isDryRun: Bool = false) async throws -> Pruner {
+        try await Pruner(
+            try await archive.chain(trust), identities: [], now: .now, isDryRun: isDryRun,
+            workspace: quiet)
+    }
+
+    @Test func aSecondPointReadsNoDocumentAndLengthensItsLock() async throws {
+        let objects = [
+            try await add("a"), try await add("b", bytes: DocumentObject.partBytes + 17),
+        ]
+        try await archive.point(with: documents.bucket, as: unchecked, lockSeconds: 100)
+        let keys: [String] = [key(objects[0]), key(objects[1]), key(objects[1], part: 1)].sorted()
+        #expect(archive.bucket.copies == keys)
+        let reads: Int = documents.memory.reads.load(ordering: .relaxed)
+        for seconds in [1 << 33, 200] as [Int64] {
+            try await archive.point(with: documents.bucket, as: unchecked, lockSeconds: seconds)
+            let ends = keys.map { key in archive.bucket.locks.withLock { $0[key]?.until } }
+            #expect(ends.allSatisfy { $0 == archive.shard.now.adding(seconds: 1 << 33) })
+        }
+        #expect(archive.bucket.copies == keys)
+        #expect(documents.memory.reads.load(ordering: .relaxed) == reads)
+
+        archive.bucket.locks.withLock { $0[keys[0]]?.until = epoch }
+        let audit = try await LockAudit(try await archive.chain(), now: epoch, workspace: quiet)
+        #expect(audit.findings.map(\.object).filter(keys.contains) == [keys[0]])
+    }
+
+    @Test(arguments: ["destroyed", "short", "altered", "overlaid", "marker", "multipart"])
+    func aDamagedCopyIsCopiedAgain(damage: String) async throws {
+        let object = try await add("a")
+        try await archive.point(with: documents.bucket, as: checked)
+        let isDamaged: Bool = ["destroyed", "short", "altered"].contains(damage)
+        let junk = Bytes(repeating: 0, count: damage == "short" ? 49 : 50)
+        if isDamaged { archive.bucket.destroy(key(object)) }
+        switch damage {
+        case "destroyed": break
+        case "multipart": archive.bucket.underlay(key(object), junk, isMultipart: true)
+        default: archive.bucket.overlay(key(object), damage == "marker" ? nil : junk)
+        }
+        #expect(try await archive.problems(opening: false).count == (isDamaged ? 1 : 0))
+        #expect(try await archive.restoreDocuments().lacking?.count == (isDamaged ? 1 : 0))
+
+        // Only an alteration of the same size needs a read to be found.
+        for form in [damage == "altered" ? checked : unchecked, unchecked] {
+            try await archive.point(with: documents.bucket, as: form)
+            #expect(archive.bucket.copies.count == (["short", "altered"].contains(damage) ? 2 : 1))
+            #expect(try await archive.problems(opening: false) == [])
+            #expect(try await archive.restoreDocuments().lacking == [])
+        }
+        try await prune()
+        #expect(archive.bucket.copies.count == 1)
+        #expect(try await archive.problems(opening: false) == [])
+    }
+
+    @Test func anAlteredObjectOfTheBucketNeverBecomesAWholeCopy() async throws {
+        let object = try await add("a", bytes: DocumentObject.partBytes + 17)
+        let first: String = documents.bucket.key(of: object.id, part: 0)
+        let right: Bytes = try await documents.bucket.read(object, part: 0)
+        documents.memory.overlay(first, Bytes(repeating: 1, count: right.count))
+        for _ in 0..<2 {
+            let lost = try await archive.point(with: documents.bucket, as: unchecked)
+            #expect(lost.map(\.resource) == ["Binary/a"] && archive.bucket.copies == [key(object)])
+        }
+        #expect(try await archive.problems(opening: true).first?.contains("Binary/a") == true)
+        documents.memory.overlay(first, right)
+        #expect(try await archive.point(with: documents.bucket, as: unchecked) == [])
+        #expect(archive.bucket.copies.count == 3)
+        #expect(try await archive.restoreDocuments().lacking == [])
+    }
+
+    @Test func pruningDeletesADocumentWithTheLastManifestThatListsIt() async throws {
+        let (kept, erased) = (try await add("kept"), try await add("erased"))
+        let held = try await add("held")
+        archive.keepSeconds = 1
+        try await archive.point(with: documents.bucket, as: checked)
+        try await archive.point(with: documents.bucket, as: checked)
+        #expect(try await prune().manifests == 1 && archive.bucket.copies.count == 3)
+
+        try erase("erased")
+        try erase("held")
+        try await archive.point(with: documents.bucket, as: checked)
+        // A point that is being written has extended the lock of one, and has just stored another.
+        let later = ObjectLock(mode: .compliance, until: UTCTime.now.adding(seconds: 1_000))
+        archive.bucket.locks.withLock { $0[key(held)] = later }
+        let (new, orphan) = (try await documents.add(bytes: 50), try await documents.add(bytes: 50))
+        archive.bucket.overlay(key(new), [1])
+        archive.bucket.clock.withLock { $0 = epoch.adding(seconds: -8 * 86_400) }
+        archive.bucket.overlay(key(orphan), [1])
+        #expect(try await prune(isDryRun: true).documents == 2)
+        #expect(archive.bucket.copies.contains(key(erased)))
+        #expect(try await prune().documents == 2)
+        #expect(archive.bucket.copies == [key(kept), key(held), key(new)].sorted())
+        #expect(try await archive.problems(opening: true) == [])
+    }
+
+    @Test(arguments: [false, true])
+    func pruningKeepsWhatAnUnreadOrUntrustedListMayName(isUntrusted: Bool) async throws {
+        let (object, own) = (try await add("a"), archive.key)
+        archive.keepSeconds = 1
+        try await archive.point(with: documents.bucket, as: checked)
+        try await archive.point()
+        try await archive.segment()
+        archive.keepSeconds = 1 << 32
+        if isUntrusted { archive.key = try SigningKey(seed: Bytes(repeating: 1, count: 32)) }
+        try await archive.point(with: documents.bucket, as: checked)
+        archive.key = own
+        try await archive.point()
+        if !isUntrusted {
+            archive.bucket.destroy(try #require(try await archive.packs(of: 4).last).key)
+        }
+        let pruned: Pruner = try await prune(Trust(signers: [own.signer]))
+        #expect(pruned.manifests > 0 && pruned.failures.count == (isUntrusted ? 0 : 1))
+        #expect(archive.bucket.copies == [key(object)])
+    }
+
+    @Test func aCopyHasEachDocumentOnceAndRepairsItsSource() async throws {
+        let objects = [try await add("a"), try await add("b"), try await add("c")]
+        let second = MemoryBucket()
+        for expected in [3, 0] {
+            archive.keepSeconds += 1_000
+            try await archive.point(with: documents.bucket, as: checked)
+            let copy = try await RepositoryCopy(
+                from: archive.bucket, to: ChainWriter(store: second), trust: Trust(),
+                lockMode: .compliance, now: epoch, workspace: quiet)
+            #expect(copy.documents == expected && copy.problems == [])
+            let chain = try await Chain(reading: second, trust: Trust(), workspace: quiet)
+            #expect(try await LockAudit(chain, now: epoch, workspace: quiet).findings.isEmpty)
+        }
+        for object in objects.prefix(2) { archive.bucket.destroy(key(object)) }
+        archive.bucket.overlay(key(objects[0]), Bytes(repeating: 0, count: 50))
+        let repair = try await RepositoryRepair(
+            of: archive.bucket, from: second, trust: Trust(), lockMode: nil, now: epoch,
+            workspace: quiet)
+        #expect(repair.otherObjects == 2 && repair.problems == [])
+        #expect(try await archive.problems(opening: true) == [])
+    }
+
+    @Test func aRepositoryWithBothFormsRestores() async throws {
+        let early = try await add("early")
+        try await archive.point(with: documents.bucket)
+        try await documents.bucket.delete(early.id)
+        let late = try await add("late")
+        #expect(try await archive.point(with: documents.bucket, as: checked).count == 1)
+        let (target, lacking) = try await archive.restoreDocuments()
+        #expect(lacking == [])
+        for object in [early, late] { try await target.verify(object) }
+    }
+
+    @Test(arguments: 0..<20 as Range<UInt64>) func aListIsReadBackOrRefused(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        func bytes(_ count: Int) -> Bytes {
+            (0..<count).map { _ in .random(in: 0...255, using: &random) }
+        }
+        let objects: [DocumentObject] = (1...Int(seed) + 1).compactMap {
+            DocumentObject(id: bytes(16), bytes: 17 + $0 << 8, sha256: bytes(32))
+        }
+        let file: Bytes = try Pack.list(of: objects).file
+        #expect(try ArchivedDocuments.objects(in: file) == objects)
+        let short = Bytes(file.dropLast(.random(in: 1...57, using: &random)))
+        #expect((try? ArchivedDocuments.objects(in: short)) == nil)
     }
 }
 

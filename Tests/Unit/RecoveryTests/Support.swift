@@ -20,12 +20,14 @@ func withDirectory<Value>(_ body: (String) async throws -> Value) async throws -
     try await quiet.withDirectory(body)
 }
 
-/// A versioned bucket with legal holds but no retention, whose clock the test sets.
+/// A versioned bucket with legal holds, and locks that it only records, whose clock the test sets.
 final class MemoryBucket: ObjectStore {
     private let objects = Mutex<[String: [(version: ObjectVersion, bytes: Bytes)]]>([:])
     let clock = Mutex(epoch)
     /// Keys that cannot be deleted.
     let legalHolds = Mutex<Set<String>>([])
+    /// Of each key's first version.
+    let locks = Mutex<[String: ObjectLock]>([:])
     let showsLegalHolds = Atomic(true)
     let reads = Atomic(0)
     let description = "memory"
@@ -59,6 +61,7 @@ final class MemoryBucket: ObjectStore {
     func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) -> Bool {
         guard read(key, version: nil, limit: .max) == .missing else { return false }
         overlay(key, bytes)
+        locks.withLock { $0[key] = $0[key] ?? lock }
         return true
     }
 
@@ -89,7 +92,17 @@ final class MemoryBucket: ObjectStore {
     }
 
     func supportsLocks() -> Bool { true }
-    func lock(of version: ObjectVersion) -> ObjectLock? { nil }
+    func lock(of version: ObjectVersion) -> ObjectLock? {
+        version.id == "0" ? locks.withLock { $0[version.key] } : nil
+    }
+
+    func extendLock(of version: ObjectVersion, to lock: ObjectLock) async -> Bool {
+        locks.withLock {
+            guard version.id == "0", $0[version.key]?.until ?? epoch < lock.until else { return }
+            $0[version.key] = lock
+        }
+        return true
+    }
 
     func delete(_ version: ObjectVersion) throws {
         guard legalHolds.withLock({ !$0.contains(version.key) }) else {
