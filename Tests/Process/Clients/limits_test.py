@@ -40,8 +40,8 @@ def metric(node, name):
     return sum(values)
 
 
-def request(port, method, path, body=None):
-    with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=SECONDS)) as connection:
+def request(port, method, path, body=None, seconds=SECONDS):
+    with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=seconds)) as connection:
         connection.request(method, path, body, {"Content-Type": "application/json"})
         response = connection.getresponse()
         return response.status, response.read()
