@@ -122,12 +122,12 @@ package struct DocumentText: Sendable {
     }
 
     /// nil at the end.
-    package mutating func next(_ db: Database) async throws(FHIRFailure) -> Bytes? {
+    package mutating func next(_ db: Database) async throws(FHIRFailure) -> ArraySlice<UInt8>? {
         switch segments.first {
         case nil: return nil
         case .bytes(let bytes):
             segments.removeFirst()
-            return Bytes(bytes)
+            return bytes
         case .content(let document, let range):
             return try await piece(of: document, range, isEncoded: false, db)
         case .base64(let document):
@@ -137,7 +137,7 @@ package struct DocumentText: Sendable {
 
     private mutating func piece(
         of document: NamedDocument, _ range: Range<Int>, isEncoded: Bool, _ db: Database
-    ) async throws(FHIRFailure) -> Bytes {
+    ) async throws(FHIRFailure) -> ArraySlice<UInt8> {
         guard let settings = db.settings.documents else {
             throw FHIRFailure(
                 .unavailable, .noStore,
@@ -164,7 +164,8 @@ package struct DocumentText: Sendable {
         state.unsent = state.unsent.dropFirst(piece.count)
         state.remaining -= piece.count
         let isLast: Bool = state.remaining == 0
-        let bytes: Bytes = isEncoded ? state.encoder.take(piece, isLast: isLast) : Bytes(piece)
+        let bytes: ArraySlice<UInt8> =
+            isEncoded ? state.encoder.take(piece, isLast: isLast)[...] : piece
         if isLast { segments.removeFirst() } else { reading = state }
         return bytes
     }

@@ -76,12 +76,13 @@ extension FHIRResponder {
             status: status, headers: headers,
             body: .written(length: text.count) { writer in
                 defer { reservation.forceResize(to: 0) }
-                try await EventLoopExecutor.leave {
-                    var (text, piece): (DocumentText?, Bytes?) = (unsent.take(), start)
-                    while let bytes = piece {
-                        try await SlicingWriter(base: writer, reservation: reservation)
-                            .write(bytes.withUnsafeBytes(ByteBuffer.init(bytes:)))
-                        piece = try await text?.next(db)
+                var text: DocumentText? = unsent.take()
+                var piece: ByteBuffer? = start.withUnsafeBytes(ByteBuffer.init(bytes:))
+                while let buffer = piece {
+                    // On the event loop, so that a slice costs no change of threads.
+                    try await SlicingWriter(base: writer, reservation: reservation).write(buffer)
+                    piece = try await EventLoopExecutor.leave { () async throws -> ByteBuffer? in
+                        try await text?.next(db)?.withUnsafeBytes(ByteBuffer.init(bytes:))
                     }
                 }
             })

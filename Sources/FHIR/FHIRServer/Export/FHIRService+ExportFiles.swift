@@ -77,7 +77,7 @@ extension FHIRService {
                 try Task.checkCancellation()
                 do {
                     if text.isAtEnd { text = try await db.withDocuments(nextChunk(of: &file)) }
-                    lines = try await text.next(db) ?? []
+                    lines = Bytes(try await text.next(db) ?? [])
                 } catch let failure as FHIRFailure {
                     // 404: the client has cancelled the export.
                     if failure.status != 404, !Task.isCancelled {
