@@ -143,12 +143,12 @@ package struct ChainMonitor: Sendable {
                 for pack in Self.next(Self.hashedPacksMax, of: packs, from: cursor.hash)
                 where bytes < Self.hashedBytesTarget {
                     if pack.isClear == true {
-                        for object in try await pack.documents(in: store).shuffled().prefix(
+                        let some = try await pack.documents(in: store).shuffled().prefix(
                             Self.documentsMax)
-                        {
-                            _ = try await DocumentCopies(in: store).find(
-                                object, readsContent: false)
+                        var copies = Prefetcher(Array(some)) {
+                            try await DocumentCopies(in: store).available($0)
                         }
+                        while try await copies.next() != nil {}
                     } else {
                         _ = try await pack.fetch(from: store)
                     }

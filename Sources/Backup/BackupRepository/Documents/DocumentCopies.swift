@@ -85,13 +85,10 @@ package struct DocumentCopies: Sendable {
         version.mayBeArchived ? try await store.size(of: version.key) == nil : false
     }
 
-    /// Finds a copy whose parts are all there and not archived.
+    /// The copies whose parts are all there and not archived. It reads no content.
     ///
-    /// - Parameter readsContent: false checks the digest only if there are several such copies.
     /// - Throws: `BackupProblem` if there is none.
-    package func find(_ object: DocumentObject, among listed: [Copy]? = nil, readsContent: Bool)
-        async throws -> Copy
-    {
+    func available(_ object: DocumentObject, among listed: [Copy]? = nil) async throws -> [Copy] {
         var problem = BackupProblem(
             .missing, object: Self.prefix(of: object.id) + "*",
             "the document's copy is missing or has the wrong size")
@@ -104,16 +101,27 @@ package struct DocumentCopies: Sendable {
             }
             whole.append(copy)
         }
-        if whole.count == 1, !readsContent { return whole[0] }
-        for copy in whole {
+        guard !whole.isEmpty else { throw problem }
+        return whole
+    }
+
+    /// Finds the copy that counts.
+    ///
+    /// - Parameter readsContent: false checks the digest only if several are available.
+    /// - Throws: `BackupProblem` if there is none.
+    package func find(_ object: DocumentObject, among listed: [Copy]? = nil, readsContent: Bool)
+        async throws -> Copy
+    {
+        let whole: [Copy] = try await available(object, among: listed)
+        for copy in whole.dropLast() {
             do {
                 try await read(object, from: copy) { _, _ in }
                 return copy
-            } catch let found as BackupProblem {
-                problem = found
-            }
+            } catch is BackupProblem {}
         }
-        throw problem
+        let last: Copy = whole[whole.count - 1]
+        if readsContent || whole.count > 1 { try await read(object, from: last) { _, _ in } }
+        return last
     }
 
     /// Passes each part with its number. The last is passed only if the whole has its digest.

@@ -44,6 +44,8 @@ package struct DocumentPacker: Sendable {
     private var buffer: Bytes = []
     private var offset = 0
     private var upload: Task<Pack, any Error>?
+    /// Of the shared copies that it has stored.
+    package private(set) var copiedBytes = 0
     /// The first of the lost documents.
     package private(set) var lost: [DocumentUse] = []
 
@@ -94,7 +96,7 @@ package struct DocumentPacker: Sendable {
     }
 
     /// - Returns: those that neither the repository nor the bucket has.
-    private func share(
+    private mutating func share(
         _ objects: [DocumentObject], from bucket: DocumentBucket?,
         _ isChecked: @escaping @Sendable (DocumentObject) -> Bool,
         _ progress: @escaping @Sendable () -> Void
@@ -107,10 +109,12 @@ package struct DocumentPacker: Sendable {
         var rest: [DocumentObject] = []
         for object in objects where try await reuses.next() == false { rest.append(object) }
         var jobs = DocumentCopies.jobs(rest, object: \.self, bytesMax: Self.bytesInFlightMax) {
-            object -> Bool in
+            object -> Int? in
             defer { progress() }
             do {
-                _ = try await copies.keep(object, lock: lock, readsContent: isChecked(object)) {
+                let isNew: Bool = try await copies.keep(
+                    object, lock: lock, readsContent: isChecked(object)
+                ) {
                     body in
                     guard let bucket else {
                         throw DocumentDamage.missing(object: object.name, part: 0)
@@ -120,13 +124,19 @@ package struct DocumentPacker: Sendable {
                         progress()
                     }
                 }
-                return true
+                return isNew ? object.bytes : 0
             } catch is DocumentDamage {
-                return false
+                return nil
             }
         }
         var absent: Set<DocumentObject> = []
-        for object in rest where try await jobs.next() == false { absent.insert(object) }
+        for object in rest {
+            if case let bytes?? = try await jobs.next() {
+                copiedBytes += bytes
+            } else {
+                absent.insert(object)
+            }
+        }
         return absent
     }
 

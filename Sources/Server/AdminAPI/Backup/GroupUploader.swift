@@ -195,6 +195,7 @@ final class GroupUploader: Sendable {
         let part = try await writer.finish(
             head, rowCount: export.count, digest: export.digest,
             agreeing: export.agreement?.agreeing ?? 0, voters: export.agreement?.voters ?? 0)
+        defer { bytes.add(documents.copiedBytes, ordering: .relaxed) }
         return counting(try await documents.completing(part))
     }
 
@@ -248,6 +249,7 @@ final class GroupUploader: Sendable {
             part.keyspace.settled = UTCTime(
                 microseconds: prepared.reduce(reader.newestTimestamp.microseconds, min))
         }
+        defer { bytes.add(documents.copiedBytes, ordering: .relaxed) }
         return counting(
             try await documents.completing(part),
             nextWrite: done.nextTimestamp.map { UTCTime(microseconds: $0.microseconds) })

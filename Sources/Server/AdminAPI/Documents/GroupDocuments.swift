@@ -30,6 +30,8 @@ struct GroupDocuments: Sendable {
             packBytes: isWhole ? Pack.bytesTarget : nil)
     }
 
+    var copiedBytes: Int { packer.copiedBytes }
+
     mutating func add(_ rows: Bytes) async throws {
         guard context.keyspace.isFHIR else { return }
         try packer.note(rows)
