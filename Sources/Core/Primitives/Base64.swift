@@ -48,8 +48,17 @@ package struct Base64: Sendable {
 
     /// Also accepts padding, and the white space that wrapping adds.
     package func decode(leniently text: String) -> Bytes? {
-        var scalars = text.unicodeScalars.filter { !$0.properties.isWhitespace }
-        while scalars.last == "=" { scalars.removeLast() }
-        return decode(String(scalars).utf8)
+        var characters = Bytes()
+        characters.reserveCapacity(text.utf8.count)
+        for scalar in text.unicodeScalars {
+            // The lookup of a Unicode property costs many times more than decoding a character.
+            if scalar.isASCII, scalar > " " {
+                characters.append(UInt8(scalar.value))
+            } else if !scalar.properties.isWhitespace {
+                return nil
+            }
+        }
+        while characters.last == UInt8(ascii: "=") { characters.removeLast() }
+        return decode(characters)
     }
 }

@@ -20,6 +20,14 @@ import Testing
         #expect(Base64.standard.decode(text.utf8) == nil)
     }
 
+    @Test func onlyWhiteSpaceAndFinalPaddingAreSkipped() {
+        let wrapped = "\tZm9v\r\n\u{A0}Yg\u{2028}= =\n"
+        #expect(Base64.standard.decode(leniently: wrapped) == Array("foob".utf8))
+        for text in ["Zm9v\0", "Zm9v\u{7F}", "Zm9vé", "Zg==Zg==", "Zm9v\u{200B}"] {
+            #expect(Base64.standard.decode(leniently: text) == nil)
+        }
+    }
+
     @Test func randomBytesAgreeWithFoundation() {
         var random = SeededGenerator(seed: 1)
         for count in 0..<300 {
