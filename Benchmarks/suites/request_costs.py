@@ -36,6 +36,8 @@ KEY_VALUE = {"get", "put"}
 TOLERANCES = {"instructions": 0.1, "allocations": 0.1, "system calls": 0.3, "wakeups": 0.3}
 # A task that runs only in the idle period would be subtracted too, and make a request look cheap.
 IDLE_SHARE_MAX = 0.1
+# libdispatch then ends a thread, and freeing the cache that it filled during the load costs as much as 15 gets.
+IDLE_THREAD_SECONDS = 5
 PATIENTS, REQUESTS, WARM_UP = 200, 100, 10
 ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc", "operator new(unsigned long)")
 # Only bounds a hang.
@@ -194,6 +196,7 @@ class Server:
             fcntl.flock(file, fcntl.LOCK_EX)
             waiter = re.compile(rf"-> FLOCK +ADVISORY +READ +{self.node.pid} ")
             wait_until("the server's timers are held", lambda: waiter.search(Path("/proc/locks").read_text()), SECONDS_MAX)
+            time.sleep(IDLE_THREAD_SECONDS + 1)
             yield
 
     def _of_threads(self, field: str) -> dict[Path, str]:
