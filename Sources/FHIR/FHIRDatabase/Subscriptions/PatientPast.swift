@@ -26,7 +26,7 @@ package struct PatientPast: Sendable {
     {
         guard let id = ResourceKey(version.key)?.id else { return [] }
         let reader = ChangeReader(
-            ChangeSelection(types: []) { _, _ in [] }, in: partition, base: "")
+            ChangeSelection(types: [], filters: [:]) { _, _ in [] }, in: partition, base: "")
         /// - Parameter offset: -1 for the state before the write, 0 for that after it, and nil for the present.
         func states(of ids: [String], _ offset: Int?) async throws(FHIRFailure) -> [State] {
             let point: ChangePoint? = offset.map {
