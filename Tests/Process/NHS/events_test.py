@@ -221,6 +221,15 @@ def test_a_filter_follows_the_practice_that_a_read_shows(open_cluster, node, rec
         fhir.change(number, meta=p.security("R"))
         receiver.status = 200
         assert told() == [[CHANGE], [CHANGE]]
+    with check("it also learns of a merged record's restriction, and the next practice does not"):
+        number = fhir.put(p.patient(generalPractitioner=[p.practice(old)]))
+        told()
+        receiver.status = 500
+        fhir.put(p.patient(generalPractitioner=[p.practice(last)]))
+        fhir.put(p.patient(meta=p.security("R"), link=p.replaced_by(number)))
+        fhir.change(number, generalPractitioner=[p.practice(new)])
+        receiver.status = 200
+        assert told() == [[CHANGE], []]
 
 
 def test_bad_requests_name_their_cause_and_store_nothing(node, receiver):

@@ -23,7 +23,7 @@ import Testing
 
         init(_ practice: String, _ type: String, _ fhir: FHIRClient) async throws {
             (self.practice, id) = (practice, practice + type)
-            try await fhir.store(
+            try await fhir.with("system/*.cruds spine/pds.subscriber").store(
                 "Subscription/\(id) 'status':'active','reason':'r','criteria':'eventType=\(type) AND generalpractitioner=\(practice)',"
                     + "'channel':{'type':'rest-hook','endpoint':'https://hooks.example/in','payload':'application/json'}"
             )

@@ -233,7 +233,7 @@ import Testing
     private func binaryProfile(_ id: String, rule: String) -> String {
         binaryProfile(
             id,
-            "'path':'Binary','constraint':[{'key':'a','severity':'error','human':'h','expression':'\(rule)'}]"
+            "'id':'Binary','path':'Binary','constraint':[{'key':'a','severity':'error','human':'h','expression':'\(rule)'}]"
         )
     }
 
@@ -242,7 +242,8 @@ import Testing
     {
         try await withBucket(hasBucket ? TestBucket() : nil) { fhir, _ in
             try await fhir.store(binaryProfile("short", rule: "data.length() < 500"))
-            try await fhir.store(binaryProfile("max", "'path':'Binary.data','maxLength':500"))
+            try await fhir.store(
+                binaryProfile("max", "'id':'Binary.data','path':'Binary.data','maxLength':500"))
             try await fhir.store(binaryProfile("any", rule: "data.exists()"))
             let start = "PUT Binary/b {'resourceType':'Binary','id':'b','contentType':'a/b'"
             for name in ["short", "max"] {
