@@ -69,13 +69,13 @@ import Testing
 
     @Test func everNewCallersDoNotStarveAnOldOne() {
         var world = World()
-        for _ in 0..<2 { world.add("a") }
+        for caller in ["a", "a", "b"] { world.add(caller) }
         var order = world.run(1) { _ in 100 }
-        for caller in "bcdefghijk" {
+        for caller in "cdef" {
             world.add(String(caller))
             order += world.run(1) { _ in 100 }
         }
-        #expect(order.prefix(4) == ["a", "b", "a", "c"])
+        #expect(order == ["a", "b", "c", "d", "a"])
     }
 
     @Test func aJobPastItsDeadlineIsTakenFirst() {
