@@ -1,13 +1,15 @@
 """The charts under `helm lint`, their schemas, shellcheck, and a server-side dry run with Pod Security `restricted`."""
 
 import json
+import os
 
 import pytest
 from Deployment.control_plane import IMAGE, ControlPlane, render
 from Deployment.namespaces import isolated
-from Deployment.tools import CHARTS, attempt, needs, refusal, run
+from Deployment.tools import CHARTS, PATIENCE, attempt, needs, refusal, run, wait
 from Harness import ROOT
 from Harness.checks import check
+from lib import processes, s3
 
 pytestmark = needs("helm")
 
@@ -135,6 +137,44 @@ def test_peer_certificates_keep_their_own_ca():
         spec = specs[f"spine-peer-{ordinal}"]
         assert spec["issuerRef"] == {"name": "spine-peer-ca"}, spec
         assert spec["uris"] == [f"spine-peer://spine-{ordinal}.spine-peers.records.svc.cluster.local:2380"], spec
+
+
+def test_a_document_bucket_alone_gets_a_setup_job():
+    """a document bucket gets a setup Job without authentication or backups, and another bucket gets a new one"""
+    values = GOOD["no protection"][1]
+    assert not of_kind(render("spine", values), "Job")
+    (first,), (second,) = (of_kind(render("spine", values | {"documentBucket": f"s3://letters/{name}"}), "Job") for name in "ab")
+    assert first["metadata"]["name"] != second["metadata"]["name"]
+
+
+@needs(s3.program() or "minio")
+def test_the_setup_job_stores_the_document_bucket(clusters, folder, monkeypatch):
+    """the setup Job tries until the members can use the bucket, stores it, and can be repeated"""
+    minio = s3.Server(folder / "s3")
+    url = minio.url("letters", "live")
+    objects = render("spine", GOOD["no protection"][1] | {"documentBucket": url, "backup": {"credentialsSecret": "aws"}})
+    (member,), (job,) = (of_kind(objects, kind) for kind in ("StatefulSet", "Job"))
+    assert {"secretRef": {"name": "aws"}} in member["spec"]["template"]["spec"]["containers"][0]["envFrom"]
+    for name, value in minio.role("documents", "letters", "live").items():
+        monkeypatch.setenv(name, value)
+    cluster = clusters.serving(nodes=1)
+    for name, text in of_kind(objects, "ConfigMap")[0]["data"].items():
+        (folder / name).write_text(text)
+    # The pods' names do not resolve here.
+    with (folder / "common.sh").open("a") as script:
+        script.write(f"""
+            ctl_as() {{ {cluster.binaries}/spinectl "${{@:2}}" --endpoints {cluster.endpoints[0]} --timeout 60; }}
+            pause() {{ touch {folder}/paused; sleep 0.2; }}""")
+    (container,) = job["spec"]["template"]["spec"]["containers"]
+    command = [word.replace("/etc/spine/scripts", str(folder)) for word in container["command"] + container.get("args", [])]
+    variables = os.environ | {item["name"]: item.get("value", "") for item in container["env"]}
+    setup = processes.start_owned(command, folder / "setup.log", variables)
+    wait("a refusal", (folder / "paused").exists)
+    assert setup.poll() is None and url not in cluster.ok("settings", "list")
+    minio.create_bucket("letters", locks=False)
+    assert setup.wait(PATIENCE) == 0, (folder / "setup.log").read_text()
+    run(*command, env=variables)
+    assert url in cluster.ok("settings", "list")
 
 
 def pods(objects):
