@@ -4,6 +4,7 @@ stays short meanwhile (docs/formats/group-snapshot.md)."""
 
 import os
 import random
+import re
 import shutil
 import signal
 import threading
@@ -212,15 +213,16 @@ def check_kills(cluster, load, chance):
             trace = victim.folder / f"trace-{call}"
             # What the kill before has left would be removed by the same call.
             shutil.rmtree(incoming, ignore_errors=True)
+            # arm64 has only linkat and unlinkat.
             tracer = [
-                "strace", "-f", "-qq", "-e", "trace=link,unlink", "-e", "signal=none",
-                "-P", incoming / "1-2.sst", "-e", f"inject={call}:signal=SIGKILL", "-o", trace,
+                "strace", "-f", "-qq", "-e", "trace=/^(un)?link", "-e", "signal=none",
+                "-P", incoming / "1-2.sst", "-e", f"inject=/^{call}:signal=SIGKILL", "-o", trace,
                 "setpriv", "--pdeathsig", "KILL", "--"]
             cluster.wrap = lambda node: tracer
             cluster.start([victim])
             with check(title):
                 processes.wait_until("the end", lambda: not victim.running(), 90)
-                assert f" {call}(" in trace.read_text(), victim.log_tail()
+                assert re.search(rf" {call}(at)?\(", trace.read_text()), victim.log_tail()
         cluster.wrap = lambda node: []
         cluster.serve([victim])
         cluster.kill([victim])
