@@ -12,16 +12,18 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
-  publish:
+  build:
     needs: test
-    permissions:
-      contents: write
-      packages: write
-    runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    strategy:
+      matrix:
+        include:
+          - {architecture: amd64, runner: ubuntu-24.04}
+          - {architecture: arm64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 330
     container:
       image: swift:6.3-bookworm
-      # Buildah mounts file systems.
+      # The tests, the chroot of Debian 13 and Buildah mount file systems.
       options: --privileged --init
     env:
       # The checkout belongs to the runner's user, and the container runs as root.
@@ -42,9 +44,33 @@ jobs:
         env:
           SPINE_CI: 1
       - run: Cluster/run package --output dist
+      # There is no image of Swift 6.3 for Debian 13, so this links the tested objects in a chroot.
+      - run: Cluster/run package --output dist --debian 13
+      - run: /usr/bin/python3 -m pytest --full --simulator=".build/quick/$(uname -m)-unknown-linux-gnu/release/simulate" Tests/Process/Package/debian_test.py
       - run: Cluster/run tarball --dir dist
       - run: Cluster/run image --dir dist
       - run: Cluster/run sbom --dir dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: dist
+          if-no-files-found: error
+
+  publish:
+    needs: build
+    permissions:
+      contents: write
+      packages: write
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          path: dist
+          merge-multiple: true
       - run: Cluster/run checksums --dir dist
       - run: Cluster/run publish --dir dist --tag "$GITHUB_REF_NAME" --image "${IMAGE_REGISTRY:?set this repository variable}/$GITHUB_REPOSITORY"
         env:

@@ -1,6 +1,7 @@
 """The commit in --version, the verbs that make a release, and the packages that each verb installs. Other programs are mocks."""
 
 import ast
+import gzip
 import os
 import re
 import shutil
@@ -43,7 +44,7 @@ def tree(folder):
         script.writelines(f"{name}() {{ :; }}\n" for name in ("install_minio", "install_postgresql", "unpack_etcd_3_5"))
     (folder / "Cluster/build.sh").write_text(
         "".join(f"{name}() {{ BIN=. PRODUCTS=.; }}\n" for name in ("configure", "build_binaries", "build_to_try", "build_program")))
-    for name in ("python", "gh", "skopeo", "spined", "spinectl"):
+    for name in ("python", "gh", "buildah", "spined", "spinectl"):
         mock(folder / "mocks" / name, f'echo {name} "$@" >&2')
     return folder
 
@@ -73,32 +74,44 @@ def test_only_a_complete_release_is_published(tree):
         return shell(f"Cluster/run {words} --dir 'my dist'", tree, code, PATH=f"{tree}/mocks:{os.environ['PATH']}",
                      GH_TOKEN="mock-token", GITHUB_ACTOR="someone")
 
-    dist, stem = tree / "my dist", "spine-record-store_9.0.0_all"
+    def add_package(version, architecture):
+        shell("umask 022; mkdir -p 'my dist' deb/DEBIAN deb/usr/share/lintian; printf '%s\\n' 'Package: spine-record-store' "
+              f"'Version: {version}' 'Architecture: {architecture}' 'Depends: adduser, libc6' 'Maintainer: a' 'Description: a' "
+              ">deb/DEBIAN/control; dpkg-deb --build deb 'my dist'", tree)
+        return f"spine-record-store_{version}_{architecture}"
+
+    dist = tree / "my dist"
     publish = "publish --image registry.invalid/Owner/spine --tag v9.0.0"
-    assert "exactly one package" in run("tarball", 1)
+    assert "has no package" in run("tarball", 1)
     assert "unknown option '--tag'" in run("tarball --tag v1", 2)
     mock(tree / "deb/usr/bin/spined", "echo serving")
-    shell("umask 022; mkdir -p 'my dist' deb/DEBIAN deb/usr/share/lintian; printf '%s\\n' 'Package: spine-record-store' 'Version: 9.0.0' "
-          "'Architecture: all' 'Depends: adduser, libc6' 'Maintainer: a' 'Description: a' >deb/DEBIAN/control; "
-          "dpkg-deb --build deb 'my dist'", tree)
+    stems = [add_package(f"9.0.0+deb{debian}", architecture) for debian in (12, 13) for architecture in ("amd64", "arm64")]
+    with check("packages of two versions are refused"):
+        other = add_package("9.0.1+deb12", "amd64")
+        assert "several versions" in run("tarball", 1)
+        (dist / f"{other}.deb").unlink()
     with check("the tarball has the programs, and names their libraries"):
         run("tarball")
-        assert shell(f"tar -xf my*/{stem}.tar.gz; {stem}/bin/spined; cat {stem}/DEPENDS", tree) == "serving\nlibc6"
+        for stem in stems:
+            assert shell(f"tar -xf my*/{stem}.tar.gz; {stem}/bin/spined; cat {stem}/DEPENDS", tree) == "serving\nlibc6"
     with check("publish refuses another version, a missing file, old checksums and missing notes"):
         assert "has version 9.0.0" in run(f"{publish}1", 1)
         assert "run Cluster/run image" in run(publish, 1)
         run("checksums")
-        for suffix in ("image.tar.gz", "spdx.json"):
-            (dist / f"{stem}.{suffix}").touch()
+        for stem in stems:
+            assert f"has no {stem}.image" in run(publish, 1)
+            for suffix in ("image.tar.gz", "spdx.json"):
+                (dist / f"{stem}.{suffix}").write_bytes(gzip.compress(b""))
         assert "SHA256SUMS does not match" in run(publish, 1)
         run("checksums")
-        assert shell("sha256sum --check SHA256SUMS", dist).count(": OK") == 4
+        assert shell("sha256sum --check SHA256SUMS", dist).count(": OK") == 16
         (tree / "CHANGELOG.md").write_text("## 8.0.0\nOld\n")
         assert "no section '## 9.0.0'" in run(publish, 1)
-    with check("publish sends the image and all files"):
+    with check("publish sends all files, and the images of Debian 13 under one tag"):
         (tree / "CHANGELOG.md").write_text("## 9.0.0\nNew\n")
         assert all(line.startswith("Would run:") for line in run(f"{publish} --dry-run").splitlines())
-        *_, login, push, release = run(publish).splitlines()
+        *_, login, _, amd64, arm64, push, release = run(publish).splitlines()
+        assert amd64.endswith(f"{stems[2]}.image.tar") and arm64.endswith(f"{stems[3]}.image.tar")
         assert "mock-token" not in login and push.endswith("docker://registry.invalid/owner/spine:9.0.0")
         assert release.startswith("gh release create v9.0.0") and all(str(path) in release for path in dist.iterdir())
 
