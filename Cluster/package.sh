@@ -4,7 +4,7 @@
 set -euo pipefail
 umask 022
 
-ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
+ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)"
 FILES="$ROOT/Cluster/package"
 NAME=spine-record-store
 MAINTAINER="${SPINE_PACKAGE_MAINTAINER:-Spine record store maintainers <maintainers@spine-record-store.invalid>}"
@@ -16,18 +16,19 @@ fail() {
     exit "${2:-1}"
 }
 
-bin="" output="" version=""
+bin="" output="" version="" debian=""
 while [ $# -gt 0 ]; do
     [ -n "${2:-}" ] || fail "$1 needs a value" 2
     case "$1" in
     --bin) bin="$2" ;;
     --output) output="$2" ;;
     --version) version="$2" ;;
+    --debian) debian="$2" ;;
     *) fail "unknown option '$1'" 2 ;;
     esac
     shift 2
 done
-[[ -n "$bin" && -n "$output" ]] || fail "usage: Cluster/package.sh --bin DIR --output DIR [--version VERSION]" 2
+[[ -n "$bin" && -n "$output" ]] || fail "usage: Cluster/package.sh --bin DIR --output DIR [--version VERSION] [--debian 13]" 2
 bin="$(realpath -m -- "$bin")"
 for program in "${PROGRAMS[@]}"; do
     [ -x "$bin/$program" ] || fail "--bin: $bin has no $program"
@@ -41,11 +42,27 @@ output="$(realpath -- "$output")"
 # Every timestamp in the package is that of the commit, so that the same binaries give the same package.
 SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git -C "$ROOT" log -1 --format=%ct 2>/dev/null || date +%s)}"
 export SOURCE_DATE_EPOCH
+# shellcheck source=/dev/null
+system="$(. /etc/os-release && [ "$ID" = debian ] && echo "${VERSION_ID:-}")" || true
+if [ "${debian:-$system}" != "$system" ]; then
+    work="$(realpath "$(mktemp -d)")"
+    trap 'rm -rf "$work"' EXIT
+    echo "Linking the programs for Debian $debian" >&2
+    "$ROOT/Cluster/in-debian.sh" "$debian" "$work" "$ROOT/Cluster/relink.sh" "$bin" "$work/bin" "${PROGRAMS[@]}"
+    target="$("$ROOT/Cluster/in-debian.sh" "$debian" "$work" \
+        "$ROOT/Cluster/package.sh" --bin "$work/bin" --output "$work" ${version:+--version "$version"})"
+    mv "$target" "$output/.partial"
+    mv "$output/.partial" "$output/${target##*/}"
+    echo "$output/${target##*/}"
+    exit
+fi
 if [ -z "$version" ]; then
     # 0.6.0-dev becomes 0.6.0~dev.TIME, which sorts before 0.6.0 and after earlier commits.
     version="$("$bin/spinectl" --version | awk '{ print $2 }')"
     [[ "$version" != *-* ]] || version="${version//-/\~}.$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)"
 fi
+# apt then replaces the package for Debian 12 with that for Debian 13.
+version+="${system:++deb$system}"
 dpkg --validate-version "$version" || fail "--version: '$version' is not a Debian version" 2
 architecture="$(dpkg --print-architecture)"
 

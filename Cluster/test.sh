@@ -93,7 +93,7 @@ tools() {
     install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
     ! wanted lab || install_packages "${LAB_PACKAGES[@]}"
     ! wanted NHS || install_packages "${NHS_PACKAGES[@]}"
-    ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}"
+    ! wanted package debian || install_packages "${PACKAGE_TEST_PACKAGES[@]}"
     ! wanted Deployment || install_packages python3-yaml shellcheck
     if [ "${#whole[@]}" -eq 0 ]; then
         install_conda helm "${KUBERNETES_TOOLS[0]}"
@@ -102,7 +102,7 @@ tools() {
         ! wanted charts rehearsal Deployment/upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
         ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
     fi
-    ! wanted Recovery Soak Compatibility demo documents rehearsal || install_minio
+    ! wanted Recovery Soak Compatibility demo documents rehearsal charts || install_minio
     ! wanted browser || install_packages "${CONSOLE_PACKAGES[@]}"
     ! wanted Monitoring || install_prometheus
     ! wanted languages || install_conda grpcurl grpcurl=1.9.3

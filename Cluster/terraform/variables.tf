@@ -57,7 +57,7 @@ variable "monitoring_cidrs" {
 }
 
 variable "ami" {
-  description = "A Debian 12 image with cloud-init and the AWS CLI."
+  description = "A Debian 12 or 13 image with cloud-init and the AWS CLI."
   type        = string
 }
 

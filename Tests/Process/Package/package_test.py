@@ -6,8 +6,8 @@ import re
 import shlex
 import shutil
 import subprocess
-import textwrap
 from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -15,7 +15,7 @@ from Docs.docs_test import session_script
 from Harness import ROOT
 from Harness.checks import check
 from lib import processes
-from Package.roots import Root, private_network, run
+from Package.roots import HOST, SUITES, Root, build_package, private_network, run, runbook
 
 pytestmark = [pytest.mark.root, pytest.mark.online]
 
@@ -29,43 +29,49 @@ exec python3 Cluster/up.py "$@"
 """
 
 
-def runbook(heading):
-    """The shell blocks of a section. `# prints TEXT` becomes a check, and the test is root already."""
-    section = (ROOT / "docs/operations/install.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    blocks = [textwrap.dedent(block) for block in re.findall(r"(?ms)^ *```sh\n(.*?)^ *```", section)]
-    return [re.sub(r"(?m)^(.*?) +# prints (.*)$", lambda found: f"{found[1]} | grep -cF {shlex.quote(found[2])}",
-                   block.replace("sudo ", "")) for block in blocks]
-
-
 @pytest.fixture(scope="module")
-def package(binaries, module_folder):
+def packages(binaries, module_folder):
+    """Gives the package for a Debian release."""
     if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
         pytest.skip(f"needs {', '.join(missing)}: install PACKAGE_TEST_PACKAGES of Cluster/install.sh")
-    return Path(run(ROOT / "Cluster/package.sh", "--bin", binaries, "--output", module_folder / "dist").splitlines()[-1])
+    return cache(lambda debian: build_package(binaries, module_folder / f"dist-{debian}", debian))
+
+
+@pytest.fixture(scope="module", params=SUITES)
+def debian(request):
+    if HOST not in SUITES or request.param < HOST:
+        pytest.skip(f"this system cannot build for Debian {request.param}")
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def tree(package, module_folder):
-    run("dpkg-deb", "-x", package, module_folder / "unpacked")
+def package(packages, debian):
+    return packages(debian)
+
+
+@pytest.fixture(scope="module")
+def tree(packages, module_folder):
+    """The package whose programs run on this system."""
+    run("dpkg-deb", "-x", packages(HOST), module_folder / "unpacked")
     return module_folder / "unpacked"
 
 
 @pytest.fixture(scope="module")
-def bare(package, module_folder):
+def bare(package, debian, module_folder):
     """A root with the package's file where the installation page expects it. Tests change only copies of it."""
     if subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("needs permission to create namespaces: run it as root")
     module_folder.chmod(0o755)  # apt downloads as the user _apt
-    root = Root(module_folder / "bare")
-    root.create()
+    root = Root(module_folder / f"bare-{debian}")
+    root.create(debian)
     shutil.copytree(package.parent, root.path / "root/dist")
     return root
 
 
 @pytest.fixture(scope="module")
-def installed(bare, module_folder):
+def installed(bare, debian, module_folder):
     """The same, with the package installed."""
-    root = bare.copy(module_folder / "installed")
+    root = bare.copy(module_folder / f"installed-{debian}")
     root.shell(f"cd /root; apt-get update; {INSTALL} ./dist/*.deb curl etcd-client openssl python3 systemd", online=True)
     return root
 
@@ -83,11 +89,12 @@ def test_programs_have_their_own_runtime(tree):
         assert "/swift/" not in libraries and "not found" not in libraries, libraries
 
 
-def test_the_protos_are_those_of_the_source(tree):
+def test_the_protos_are_those_of_the_source(package, folder):
     """the package has every proto file, where the manual says"""
-    source, shipped = ({str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob(pattern) if path.is_file()}
-                       for folder, pattern in ((ROOT / "Sources/Platform/WireProtocol/Protos", "*.proto"),
-                                               (tree / "usr/share/spine-record-store/proto", "*")))
+    run("dpkg-deb", "-x", package, folder)
+    source, shipped = ({str(path.relative_to(top)): path.read_bytes() for path in top.rglob(pattern) if path.is_file()}
+                       for top, pattern in ((ROOT / "Sources/Platform/WireProtocol/Protos", "*.proto"),
+                                               (folder / "usr/share/spine-record-store/proto", "*")))
     assert shipped == source and "spine/v1/records.proto" in shipped
 
 
@@ -119,7 +126,7 @@ def test_dockerfile_gives_a_serving_image(bare, folder):
     steps = [line.split(" ", 1) for line in text.splitlines() if line]
     image = dict(steps)
     with check("the Dockerfile's steps give a root whose entry point serves, as a user that is not root"):
-        assert [name for name, _ in steps] == ["FROM", "RUN", "USER", "WORKDIR", "VOLUME", "EXPOSE", "ENTRYPOINT", "CMD"]
+        assert [name for name, _ in steps] == ["ARG", "FROM", "RUN", "USER", "WORKDIR", "VOLUME", "EXPOSE", "ENTRYPOINT", "CMD"]
         target, script = re.fullmatch(r"--mount=type=bind,target=(\S+)\s+(.*)", image["RUN"]).groups()
         (root.path / "root/dist").rename(root.path / target.lstrip("/"))
         root.shell(f"sh -c {shlex.quote(script)}", online=True)

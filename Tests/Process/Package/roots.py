@@ -4,34 +4,54 @@ Mounts exist only in the namespaces of single commands, so a root can be deleted
 """
 
 import os
+import platform
+import re
 import shlex
 import signal
 import subprocess
+import textwrap
 from contextlib import contextmanager
 from pathlib import Path
 
+from Harness import ROOT
 from lib import processes
 
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "DEBIAN_FRONTEND": "noninteractive"}
 ENVIRONMENT |= {name: value for name, value in os.environ.items() if name == "http_proxy"}
 BASH = ["bash", "-euo", "pipefail", "-c"]
+SUITES = {"12": "bookworm", "13": "trixie"}
+HOST = platform.freedesktop_os_release().get("VERSION_ID")
 
 
 def run(*words, **options):
     """Both outputs of a command that must succeed."""
     result = subprocess.run(list(map(str, words)), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                            stderr=subprocess.STDOUT, text=True, timeout=550, check=False, **options)
+                            stderr=subprocess.STDOUT, text=True, check=False, **{"timeout": 550, **options})
     assert result.returncode == 0, f"{str(words[-1])[:300]}\nexit {result.returncode}: {result.stdout[-2500:]}"
     return result.stdout
+
+
+def runbook(heading):
+    """The shell blocks of a section. `# prints TEXT` becomes a check, and the test is root already."""
+    section = (ROOT / "docs/operations/install.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    blocks = [textwrap.dedent(block) for block in re.findall(r"(?ms)^ *```sh\n(.*?)^ *```", section)]
+    return [re.sub(r"(?m)^(.*?) +# prints (.*)$", lambda found: f"{found[1]} | grep -cF {shlex.quote(found[2])}",
+                   block.replace("sudo ", "")) for block in blocks]
+
+
+def build_package(binaries, output, debian):
+    """For another release than the host's, this may first create the chroot that builds it."""
+    said = run(ROOT / "Cluster/package.sh", "--bin", binaries, "--output", output, "--debian", debian, timeout=1800)
+    return Path(said.splitlines()[-1])
 
 
 class Root:
     def __init__(self, path):
         self.path = path
 
-    def create(self):
+    def create(self, debian):
         """Debian's essential packages and apt, as in its container image."""
-        run("unshare", "--mount", "mmdebstrap", "--variant=apt", "bookworm", self.path, "http://deb.debian.org/debian")
+        run("unshare", "--mount", "mmdebstrap", "--variant=apt", SUITES[debian], self.path, "http://deb.debian.org/debian")
         (self.path / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
 
     def copy(self, path):
