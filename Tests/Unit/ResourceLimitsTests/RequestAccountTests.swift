@@ -15,8 +15,8 @@ import Testing
     @Test func theLargestRequestCanFinishWhileTheOthersAreRefused() {
         let all: [MemoryCharge] = (0..<120).map { _ in request() }
         var growing: [MemoryCharge] = all
-        while !growing.isEmpty { growing = growing.filter { $0.add(Self.mib) == nil } }
-        let refusals = all.map { $0.add(Self.mib) }
+        while !growing.isEmpty { growing = growing.filter { $0.add(8 * Self.mib) == nil } }
+        let refusals = all.map { $0.add(8 * Self.mib) }
         #expect(refusals.count { $0 == .limit } == 1)
         #expect(refusals.count { $0 == .overload } == 119)
         #expect(all.map(\.account.bytes).max() == budget.requestBytesMax)

@@ -26,7 +26,7 @@ struct FHIRStream: Sendable {
             let overhead = isGzip ? GzipCompressor.stateBytes : 0
             try await EventLoopExecutor.leave {
                 while let chunk = try await context.run({ try await MemoryCharge.scoped(next) }) {
-                    reservation.forceResize(to: 2 * chunk.count + overhead + (await heldBytes()))
+                    reservation.forceResize(to: chunk.count + overhead + (await heldBytes()))
                     try await slicing.write(
                         ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))
                     reservation.forceResize(to: 0)

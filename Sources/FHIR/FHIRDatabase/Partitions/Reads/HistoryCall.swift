@@ -52,6 +52,9 @@ struct HistoryCall: PagedCall {
                 try view.reader.refuseSkipped(before.revision)
             }
             var (reply, bytes) = (Reply(revision: view.revision), 0)
+            // The whole page is charged once it is returned.
+            var gathered: [Resource.Charge?] = []
+            defer { withExtendedLifetime(gathered) {} }
             let stoppedAt = try History(partition.db).forEachVersion(
                 type, id, filter, before: before, in: view
             ) {
@@ -70,6 +73,7 @@ struct HistoryCall: PagedCall {
                             value: version, order: place.bytes(descending: true), bytes: size,
                             cursor: .after(version.position)))
                     bytes += size
+                    gathered.append(try view.memory?.hold(3 * size))
                 }
                 reply.total += 1
                 return true
