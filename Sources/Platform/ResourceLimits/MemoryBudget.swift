@@ -106,11 +106,14 @@ package final class MemoryBudget: Sendable {
             let growth = bytes - entry.bytes
             let isLarge: Bool = reservation.isOfRequest && bytes > limitBytes / 256
             if growth > 0 {
-                let room: Int = limitBytes - (isLarge ? limitBytes / 8 : 0)
+                // Nothing that the others hold within their shares may keep the largest from finishing.
+                let hasShare: Bool =
+                    isLarge && state.largeRequests.values.contains { $0 > entry.bytes }
+                let room: Int = limitBytes - (hasShare ? limitBytes / 8 : 0)
                 let missing = growth - (room - state.usedBytes)
                 let victims: [ObjectIdentifier]? =
                     if entry.isEvicted
-                        || isLarge && state.sharedBytes(with: id, at: bytes) > limitBytes / 8 * 3
+                        || hasShare && state.sharedBytes(with: id, at: bytes) > limitBytes / 8 * 3
                     {
                         nil
                     } else if missing > 0 {

@@ -28,11 +28,14 @@ import Testing
         let response = MemoryReservation(.sending, in: budget) {
             isEvicted.store(true, ordering: .relaxed)
         }
-        #expect(response.resize(to: 800 * Self.mib))
-        let (large, small) = (request(), request())
+        #expect(response.resize(to: 700 * Self.mib))
+        let (largest, large, small) = (request(), request(), request())
+        #expect(largest.add(100 * Self.mib) == nil)
         #expect(large.add(96 * Self.mib) == nil)
         #expect(large.add(Self.mib) == .overload)
         #expect(small.add(4 * Self.mib) == nil)
+        #expect(largest.add(124 * Self.mib) == nil)
+        #expect(largest.add(Self.mib) == .overload)
         let wasEvicted: Bool = isEvicted.load(ordering: .relaxed)
         #expect(!wasEvicted)
         withExtendedLifetime((response, large)) {}
