@@ -185,17 +185,17 @@ extension FHIRClient {
         }
     }
 
-    @Test(arguments: bases, ["category=drug", "status=active"])
+    @Test(arguments: bases, ["category=drug", "status=final"])
     func anErasureUnderAFilteredScopeIsARemovalOrAnError(partitions: Int?, filter: String)
         async throws
     {
         try await withHooks(partitions) { fhir, _ in
-            try await fhir.flag("seen", of: "ada", ",'category':[{'coding':[{'code':'drug'}]}]")
-            try await fhir.flag("hidden", of: "ada")
-            let client: FHIRClient = fhir.with("user/Flag.rs?\(filter) user/Subscription.cu")
-            var leaders = try await client.follow("Flag")
+            try await fhir.store(
+                "Observation/seen 'category':[{'coding':[{'code':'drug'}]}]\nObservation/hidden")
+            let client: FHIRClient = fhir.with("user/Observation.rs?\(filter) user/Subscription.cu")
+            var leaders = try await client.follow("Observation")
             try await fhir.with("spine/expunge").expect(
-                "200 POST Flag/seen/$expunge\n200 POST Flag/hidden/$expunge")
+                "200 POST Observation/seen/$expunge\n200 POST Observation/hidden/$expunge")
             let isKnown: Bool = filter == "category=drug"
             #expect(try await leaders.told() == (isKnown ? ["DELETE seen"] : []))
             let error: String? = try await fhir.get("Subscription/s").body["error"]?.string
@@ -216,6 +216,17 @@ extension FHIRClient {
             #expect(try await leaders.told() == [])
             let error: String? = try await fhir.get("Subscription/s").body["error"]?.string
             #expect(error?.contains("Catch up") == true)
+        }
+    }
+
+    @Test func aLabelHidesFromNotificationsWhatItHidesFromSearches() async throws {
+        try await withHooks(nil) { fhir, gatekeeper in
+            gatekeeper.state.withLock { $0.policy = .enforced }
+            try await fhir.flag("f", of: "ada")
+            var leaders = try await fhir.app.follow("Flag")
+            try await fhir.flag("f", of: "ada", ",'meta':{'security':[{'code':'R'}]}")
+            #expect(try await fhir.app.ids("Flag") == "")
+            #expect(try await leaders.told() == ["DELETE f"])
         }
     }
 

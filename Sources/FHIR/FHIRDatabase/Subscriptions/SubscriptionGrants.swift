@@ -26,7 +26,11 @@ package enum SubscriptionGrants {
         }
 
         func terms(of access: FHIRAccess, criteria: String) -> [IndexTerm] {
-            let scopes = access.grant.scopes.filter { $0.permissions.contains(.search) }
+            var scopes = access.grant.scopes.filter { $0.permissions.contains(.search) }
+            // Any `user/` scope makes the record policy withhold labelled resources from the caller's searches.
+            if !scopes.contains(where: { $0.context == .user }) {
+                scopes += access.grant.scopes.filter { $0.context == .user }.prefix(1)
+            }
             let names: [String] =
                 scopes.map(\.description) + access.grant.services.subscriptionRights(for: criteria)
             return [IndexTerm(name: name, value: Bytes(access.owner.utf8))]
