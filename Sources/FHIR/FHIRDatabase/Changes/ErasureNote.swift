@@ -113,17 +113,18 @@ struct ErasureNote: PartitionCall {
             }
             return [try json(one)]
         }
-        guard try view.binaryMigration() == .complete else {
+        var (found, before): ([JSONObject], Revision?) = ([], nil)
+        let isMigrated: Bool = try view.binaryMigration() == .complete
+        if !isMigrated {
             one = try view.patientRecords.protection(
                 ofBinary: filing.id, versions: [filing.tree], services: db.services.owners)
-            return [try json(one)]
+            found.append(try json(one))
         }
-        var (found, before): ([JSONObject], Revision?) = ([], nil)
         repeat {
             let version = try view.lastVersion(of: BinaryProtection.key(filing.id), before: before)
             // A damaged record withheld it from all.
             one = (try? BinaryProtection(version?.content)) ?? BinaryProtection(label: .restricted)
-            found.append(try json(one))
+            if isMigrated || version != nil { found.append(try json(one)) }
             before = version.flatMap {
                 $0.timestamp > resource.record.timestamp ? $0.modRevision : nil
             }

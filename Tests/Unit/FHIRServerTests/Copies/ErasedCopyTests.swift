@@ -30,8 +30,8 @@ import Testing
             ]) { admin, gatekeeper in
                 gatekeeper.state.withLock { $0.policy = .enforced }
                 for (store, _) in admin.replicas { store.expungeInPlace() }
-                #expect(try await admin.migrateBinaries())
                 for line in lines { try await admin.store(line) }
+                _ = try await admin.migrateBinaries()
                 try await test(admin.with("system/*.cruds spine/expunge", actor: "admin"))
             }
         }
@@ -180,6 +180,16 @@ import Testing
 
     @Test(arguments: ["damaged", "expired", "unwritten"])
     func aLostNoteRefusesOnlyTheFollowersThatNeedIt(cause: String) async throws {
+        let clock = Clock()
+        let tick: @Sendable () -> UInt64 = { clock.seconds.add(1, ordering: .relaxed).newValue }
+        try await TestRecordService.$commonTick.withValue(tick) {
+            try await loseANote(cause, clock)
+        }
+    }
+
+    private final class Clock: Sendable { let seconds = Atomic<UInt64>(0) }
+
+    private func loseANote(_ cause: String, _ clock: Clock) async throws {
         try await withRecords(nil, ["Flag/f \(Self.ada)"]) { fhir in
             let plans: [(FHIRClient, String)] = [
                 (fhir, "Group/g/$export?_type=Flag"), (fhir, "Group/g/$export?_type=Practitioner"),
@@ -198,12 +208,16 @@ import Testing
                     return
                 }
                 try await erase("Flag/f", fhir)
-                // The store's clock is years behind.
-                var passes: [String: RetentionSweeper.Pass] = [:]
-                try await RetentionSweeper(
-                    records: store, settings: fhir.settings.database, logger: Logger(label: "test")
-                ).round([.erasureNotes], &passes)
-                #expect(try store.reader().history(of: key, limit: 9).map(\.isExpunge) == [true])
+                for (days, isErased) in [(13, false), (2, true)] as [(UInt64, Bool)] {
+                    clock.seconds.add(days * 86_400, ordering: .relaxed)
+                    var passes: [String: RetentionSweeper.Pass] = [:]
+                    try await RetentionSweeper(
+                        records: store, settings: fhir.settings.database,
+                        logger: Logger(label: "test")
+                    ).round([.erasureNotes], &passes)
+                    let versions: [RecordVersion] = try store.reader().history(of: key, limit: 9)
+                    #expect(versions.map(\.isExpunge) == [isErased])
+                }
             }
             #expect(found == ["-f", "410", "410", "410", ""])
         }

@@ -137,6 +137,7 @@ extension ExportFollower {
             {
                 $0.limits.search.innerMatchesMax = 1
                 $0.limits.search.workMax = 3_000
+                $0.limits.exportChunkWorkMax = 1_000
             }
         ) { fhir in
             for number in 0..<(partitions == nil ? 400 : 800) {
