@@ -44,8 +44,9 @@ extension Servers {
         var (list, page) = (MergeReviewList(), String?.none)
         repeat {
             let found = try parameters(.GET, path + (page.map { "?page=\(escaped($0))" } ?? ""))
-            for each in found {
-                guard let patient = each["patient"] else { continue }
+            for each in found where each.part != nil {
+                // A base that only follows PDS names no patient by itself.
+                let patient: String = each["patient"] ?? ""
                 guard let record = each["record"] else {
                     list.pending.append(patient)
                     continue

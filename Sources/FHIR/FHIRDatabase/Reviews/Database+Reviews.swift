@@ -8,6 +8,7 @@ import RecordModel
 /// Some of the records that await a review, by patient.
 package struct ReviewPage: Sendable {
     /// A `mergeReview` mark is one record. A `mergePending` mark says that its patient's list is incomplete.
+    /// A `mergeWrite` mark is a record that only the registry's base lists. It must not reveal the other person's number.
     package var marks: [RecoveryHold] = []
     package var next: String?
 }
@@ -29,6 +30,7 @@ extension Database {
             [RecoveryHold.Reason.mergePending, .mergeReview].flatMap { reason in
                 owners.map { (reason.keyPrefix(on: $0.name), $0.partition) }
             }
+            + partitionsListedElsewhere.map { (RecoveryHold.Reason.mergeWrite.keyPrefix(), $0) }
         var (index, after): (Int, Bytes) = (0, [])
         if let token {
             guard let bytes = Base64.url.decode(token.utf8),
@@ -45,14 +47,37 @@ extension Database {
         for (number, range) in ranges.enumerated().dropFirst(index) where page.next == nil {
             let records: [Record] = try await asServer(.recovery).call(
                 HoldsCall(prefix: range.prefix, after: after), in: range.partition)
-            page.marks += records.compactMap { RecoveryHold(key: $0.key, value: $0.value) }
-            if page.marks.count >= RecoveryHold.batchMax, let last = records.last {
+            page.marks += try await shown(
+                records.compactMap { RecoveryHold(key: $0.key, value: $0.value) },
+                for: patient == nil ? nil : owners.compactMap(\.name))
+            if max(page.marks.count, records.count) >= RecoveryHold.batchMax,
+                let last = records.last
+            {
                 page.next = Base64.url.encode([number: last.key].wireBytes)
             }
         }
-        audit?.note(
-            patients: Set(page.marks.map(\.markedPatient) + [patient].compactMap(\.self)).sorted())
+        let listed: [String] = page.marks.filter { $0.mark != .mergeWrite }.map(\.markedPatient)
+        audit?.note(patients: Set(listed + [patient].compactMap(\.self)).sorted())
         return page
+    }
+
+    /// Those that may have records whose list is in the registry's base.
+    private var partitionsListedElsewhere: [Int] {
+        services.remoteRegistry == nil ? [] : Array(layout.all)
+    }
+
+    /// Leaves out each `mergeWrite` mark that this base lists itself, or that is of other patients.
+    private func shown(_ all: [RecoveryHold], for names: [String]?) async throws(FHIRFailure)
+        -> [RecoveryHold]
+    {
+        let wanted: [RecoveryHold] = all.filter {
+            $0.mark != .mergeWrite || names?.contains(where: $0.linked.contains) != false
+        }
+        var listed: Set<String> = []
+        for name in Set(wanted.filter { $0.mark == .mergeWrite }.flatMap(\.linked)) {
+            listed.formUnion(try await marks(.mergeReview, on: name).map(\.reviewedRecord))
+        }
+        return wanted.filter { $0.mark != .mergeWrite || !listed.contains($0.resource) }
     }
 
     /// Ends the review of some of a patient's records, for all the people of the merge.
@@ -73,8 +98,13 @@ extension Database {
             entries += try await marks(.mergeReview, on: name)
         }
         let listed = Set(entries.map(\.reviewedRecord))
+        var open: Set<String> = listed
+        for partition in partitionsListedElsewhere {
+            open.formUnion(
+                try await shown(marks(.mergeWrite, in: partition), for: names).map(\.resource))
+        }
         let chosen: Set<String> =
-            records.map { Set($0.map { String($0.trimmingPrefix(mount + "/")) }) } ?? listed
+            records.map { Set($0.map { String($0.trimmingPrefix(mount + "/")) }) } ?? open
         var people = Set(entries.filter { chosen.contains($0.reviewedRecord) }.flatMap(\.linked))
         // The list of a service's record is in the registry's base, and a restore of one base may lose it.
         let unlisted: [String] = chosen.subtracting(listed).sorted()
@@ -96,7 +126,7 @@ extension Database {
         }
         noteReview(of: chosen, patients: people)
         try await end(chosen.sorted(), listedUnder: people.union(names).sorted())
-        return (chosen.count, listed.subtracting(chosen).count)
+        return (chosen.count, open.subtracting(chosen).count)
     }
 
     /// Call it after a resource is erased. The list of an erased Patient is left to the other people of its merge.

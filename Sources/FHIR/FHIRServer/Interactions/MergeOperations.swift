@@ -62,19 +62,21 @@ extension FHIROperation {
     {
         try call.allow(only: ["page"])
         let page = try await service.db.reviews(of: call.id, page: call.queryItems().last?.value)
-        var parameters: [JSONValue] = page.marks.map(parameter)
+        var parameters: [JSONValue] = page.marks.map { parameter(for: $0, asked: call.id) }
         if let next = page.next {
             parameters.append(["name": "next", "valueString": .string(next)])
         }
         return answer(parameters)
     }
 
-    private static func parameter(for mark: RecoveryHold) -> JSONValue {
+    private static func parameter(for mark: RecoveryHold, asked: String?) -> JSONValue {
         let isPending: Bool = mark.mark == .mergePending
-        var parts: [JSONValue] = [["name": "patient", "valueString": .string(mark.markedPatient)]]
-        if !isPending {
-            parts.append(["name": "record", "valueString": .string(mark.reviewedRecord)])
-        }
+        let (patient, record): (String?, String) =
+            mark.mark == .mergeWrite
+            ? (asked, mark.resource) : (mark.markedPatient, mark.reviewedRecord)
+        var parts: [JSONValue] = []
+        if let patient { parts.append(["name": "patient", "valueString": .string(patient)]) }
+        if !isPending { parts.append(["name": "record", "valueString": .string(record)]) }
         if let since = mark.since {
             parts.append(["name": "merged", "valueInstant": .string("\(since)")])
         }

@@ -130,6 +130,37 @@ extension [(TestRecordService, FHIRServerSettings)] {
 }
 
 @Suite struct UnmergeReviewTests {
+    @Test(arguments: [nil, 3]) func aFollowingBaseListsAndClearsItsOwnRecords(partitions: Int?)
+        async throws
+    {
+        try await withServices(.shared) { admin, _, bases in
+            try await bases.add("fhir-own", partitions: partitions, beside: admin)
+            let story = try await Story(admin, bases)
+            for id in ["one", "two"] { try await story.allergy(id, in: "fhir-own") }
+            try await story.allergy("central")
+            try await story.unmerge()
+            for path in ["Patient", "Patient/\(survivor)"] {
+                let list = try await story.send("GET /fhir-own/\(path)/$merge-review")
+                #expect(list.body.items("parameter").count == 2 && !list.says(source))
+                #expect(list.says("AllergyIntolerance/one") && list.says("AllergyIntolerance/two"))
+            }
+            let other = try await story.send("GET /fhir-own/Patient/9991000003/$merge-review")
+            #expect(other.body.items("parameter").isEmpty)
+            for (query, counts) in [
+                ("record=AllergyIntolerance/one", [1, 1]), ("all=true", [1, 0]),
+            ] {
+                let reply = try await story.send(
+                    "POST /fhir-own/Patient/\(survivor)/$merge-reviewed?\(query)")
+                let found: [JSONValue] = reply.body.items("parameter").compactMap {
+                    $0["valueInteger"]
+                }
+                #expect(found == counts.map { JSONValue.integer($0) })
+            }
+            #expect(try await story.send("GET /fhir-own/AllergyIntolerance/two").body.marks == [])
+            #expect(try await story.listed() == ["AllergyIntolerance/central"])
+        }
+    }
+
     @Test(arguments: ServiceLayout.allCases, [false, true])
     func everyRouteTellsWhichRecordsAreDoubtful(layout: ServiceLayout, isSettled: Bool) async throws
     {
