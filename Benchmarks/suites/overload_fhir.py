@@ -43,9 +43,9 @@ class Load:
         return self.connections * max(1, self.streams)
 
 
-# Each flood, with the loads whose best rate it is compared with. A member takes 4,096 connections.
-FLOODS = {Load("HTTP/1.1", 4_000, 0): [Load("HTTP/1.1", 64, 0), Load("HTTP/1.1", 256, 0)],
-          Load("HTTP/2", 100, 128): [Load("HTTP/2", 4, 16), Load("HTTP/2", 4, 64)],
+# Each flood, with the loads whose best rate it is compared with. HTTP/1.1 cannot have so many requests in flight, because
+# a member takes 4,096 connections.
+FLOODS = {Load("HTTP/2", 100, 128): [Load("HTTP/2", 4, 16), Load("HTTP/2", 4, 64)],
           Load("costly searches", 64, 0, is_costly=True): []}
 
 
@@ -85,12 +85,16 @@ def measure(options: argparse.Namespace, store: stores.Store, workload: Workload
         else:
             time.sleep(options.seconds)
         cpu = stores.cpu(store.nodes) - before
-        printed = generator.communicate()[0]
-    counts = re.search(r"status codes: (\d+) 2xx, 0 3xx, 0 4xx, (\d+) 5xx", printed)
+        try:
+            printed = generator.communicate(timeout=60)[0]
+        except subprocess.TimeoutExpired:
+            generator.kill()
+            raise ClusterError(f"h2load did not end with {load.in_flight:,} requests in flight") from None
+    counts = re.search(r"status codes: (\d+) 2xx, 0 3xx, (\d+) 4xx, (\d+) 5xx", printed)
     if generator.returncode or not counts:
         raise ClusterError(f"h2load: {printed[-900:]}")
     good = int(counts[1])
-    return figures | {"good_rate": good / options.seconds, "refused_rate": int(counts[2]) / options.seconds,
+    return figures | {"good_rate": good / options.seconds, "refused_rate": (int(counts[2]) + int(counts[3])) / options.seconds,
                       "cpu_us": cpu / max(1, good) * 1e6}
 
 
