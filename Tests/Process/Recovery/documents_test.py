@@ -4,8 +4,10 @@ import itertools
 import json
 import shutil
 import time
+from contextlib import closing
 
 import pytest
+from FHIR.index_upgrade_test import choose_program
 from Harness.calls import PATIENCE
 from Harness.checks import check
 from Harness.cluster import PARTITIONED
@@ -32,9 +34,13 @@ def minio(server):
 class Source:
     """A cluster with a bucket, and what it has stored."""
 
-    def __init__(self, site, minio, base="fhir", **options):
+    def __init__(self, site, minio, base="fhir", upgrades=False, **options):
         self.site, self.minio, self.prefix, self.library = site, minio, f"live-{next(NUMBERS)}/", Library()
-        self.cluster = site.cluster(**options).use_base(base)
+        self.cluster = site.clusters.new(nodes=1) if upgrades else site.cluster(**options)
+        if upgrades:
+            choose_program(self.cluster, self.cluster.nodes[0], None, old=True)
+            self.cluster.serve()
+        self.cluster.use_base(base)
         self.cluster.ok("settings", "set", "document-bucket", minio.url(DOCUMENTS, self.prefix))
         self.server = fhir.Server(self.cluster.nodes[0].fhir)
 
@@ -90,6 +96,17 @@ def report(cluster, *words, code=0):
     return json.loads(cluster.run("documents", *words, "--output", "json", code=code).stdout)
 
 
+def locks(minio, prefix):
+    """When the lock of each version in a repository ends."""
+    client, found = minio.client(), [(each["Key"], each["VersionId"]) for each in versions(minio, prefix)]
+    return {(key, version): client.get_object_retention(Bucket=BUCKET, Key=key, VersionId=version)["Retention"]["RetainUntilDate"]
+            for key, version in found}
+
+
+def copies(repository):
+    return sorted(repository.glob("documents/*/*"))
+
+
 def findings(cluster):
     found = json.loads(cluster.run("doctor", "--output", "json").stdout)["findings"]
     return [each["summary"] for each in found if each["check"] == "documents"]
@@ -105,7 +122,7 @@ def test_damage_is_found_and_repaired_and_a_restore_needs_only_the_repository(si
     source.archived()
     with check("the copies are locked, and verified"):
         assert not site.ctl.json("backup", "audit", "--repository", source.repository)["findings"]
-        assert sum(each["Size"] for each in versions(minio, "whole/packs/")) > LARGE + 3 * documents.SMALL
+        assert sum(each["Size"] for each in versions(minio, "whole/documents/")) == LARGE + 3 * documents.SMALL + 5 * 16
         site.ctl.ok("backup", "verify", source.repository, *source.keys)
     with check("a check, doctor and the metric show a missing and an altered object, also of an earlier version"):
         assert report(cluster, "check")["documents"] == 4
@@ -116,10 +133,14 @@ def test_damage_is_found_and_repaired_and_a_restore_needs_only_the_repository(si
         assert report(cluster, "check", "--quick", code=1)["damaged"] == found["damaged"]
         assert findings(cluster) == ["2 documents missing or altered in the bucket: fhir/Binary/a, fhir/Binary/large"]
         assert b"\nspine_documents_damaged 2\n" in http_get(f"{cluster.nodes[0].client}/metrics", 30)
-    with check("a point goes on without them, and says so"):
+    with check("a point has them all the same: it copies nothing, and extends the locks"):
+        before = locks(minio, "whole/documents/")
+        time.sleep(1)
         source.point()
-        assert "Binary/large" in site.ctl.fails("backup", "verify", source.repository, *source.keys, saying="lacks 2 documents")
-    with check("a repair takes them from the earlier point"):
+        after = locks(minio, "whole/documents/")
+        assert after.keys() == before.keys() and all(after[version] > before[version] for version in before)
+        site.ctl.ok("backup", "verify", source.repository, *source.keys)
+    with check("a repair takes them from the repository"):
         assert report(cluster, "repair", *source.trust)["repaired"] == 2
         assert library.wrong(source.server) == []
     with check("a clear-text point and a change of the bucket are refused"):
@@ -186,7 +207,7 @@ def test_doctor_warns_before_documents_are_refused_at_their_total(site, minio):
         assert response.status == 507 and b"document-total-max" in response.body
     assert source.parts() == before and source.library.wrong(source.server) == []
     source.put("Binary/small", 1_000)
-    assert "full recovery points fail" in cluster.ctl().ok("settings", "set", "document-total-max", "5TiB").stderr
+    assert not cluster.ctl().ok("settings", "set", "document-total-max", "150TiB").stderr
     source.put("Binary/d")
 
 
@@ -342,18 +363,32 @@ def test_pruning_and_copies_keep_the_documents(site, minio):
     (part,) = source.put("Binary/a")
     source.back_up(None, "--keep", "1s", "--full-every", "1h")
     prune = ["backup", "prune", "--repository", source.repository, "--signer", source.keys[-1]]
-    with check("the last point with a document stays"):
+    with check("a document that only the repository has outlives the point that copied it"):
         source.delete(part)
         source.point()
         time.sleep(2)
-        assert "does not verify" in site.ctl.run(*prune).stderr
+        assert site.ctl.json(*prune)["manifests"] > 0
         assert report(source.cluster, "repair", *source.trust)["repaired"] == 1
-    with check("it goes once a later one has the document, and a copy of the rest restores"):
+    with check("an altered copy is reported, and copied again"):
+        (altered,) = copies(source.repository)
+        altered.write_bytes(bytes(altered.stat().st_size))
+        site.ctl.fails("backup", "verify", source.repository, *source.keys, saying=altered.name)
+        source.put("Binary/erased")
+        source.point()
+        site.ctl.ok("backup", "verify", source.repository, *source.keys)
+        assert len(copies(source.repository)) == 3
+    with check("it goes, as does an erased document, and a copy of the rest restores"):
+        source.expunge("Binary/erased")
         source.point()
         time.sleep(2)
         source.archived()
-        site.ctl.ok(*prune)
-        assert len([pack for pack in (source.repository / "packs").iterdir() if pack.stat().st_size > documents.SMALL]) == 1
+        assert site.ctl.json(*prune)["documents"] == 2
+        assert copies(source.repository) == [altered.with_name(altered.name.replace(".0.0", ".1.0"))]
+    with check("the cluster notices a vanished copy"):
+        copies(source.repository)[0].unlink()
+        processes.wait_until("another copy", lambda: copies(source.repository), PATIENCE, pause=0.3)
+        source.point()
+        source.archived()
         source.cluster.kill()
         copy = site.path("copy")
         site.ctl.ok("backup", "copy", "--repository", source.repository, "--to", copy, "--signer", source.keys[-1])
@@ -363,6 +398,41 @@ def test_pruning_and_copies_keep_the_documents(site, minio):
     with check("a drill opens the documents"):
         drill = site.ctl.json("backup", "drill", "run", "--repository", copy, *source.keys, "--rpo", "1h", "--report-dir", site.path("report"))
         assert {each["name"]: each["status"] for each in drill["checks"]}["Documents"] == "pass"
+
+
+@pytest.mark.full
+def test_documents_are_packed_until_level_six(site, minio):
+    def forms(manifest):
+        return {name for group in content(manifest)["keyspaces"] for name in ("packs", "sharedLists") if group.get("documents", {}).get(name)}
+
+    def has_quota(varint):
+        """In `DocumentReport.bytes_max`, which no command prints."""
+        with closing(cluster.connect()) as client:
+            return b"\x90\x01" + varint in client.raw("/spine.v1.Backup/Status", b"", PATIENCE).result()
+
+    source = Source(site, minio, upgrades=True)
+    cluster, (node,) = source.cluster, source.cluster.nodes
+    source.put("Binary/a")
+    source.back_up()
+    source.put("Binary/b")
+    source.archived()
+    assert set().union(*map(forms, manifests(source.repository))) == {"packs"} and not copies(source.repository)
+    assert {content(each)["formatVersion"] for each in manifests(source.repository)} == {5}
+    assert has_quota(b"\x80" * 6 + b"\x01"), "4 TiB"
+    choose_program(cluster, node, None, old=False)
+    cluster.restart(node)
+    processes.wait_until("level 6", lambda: has_quota(b"\x80" * 7 + b"\x02"), PATIENCE, pause=0.3)
+    source.server = at(cluster)
+    source.put("Binary/c")
+    source.archived()
+    with (check("a restore takes both forms"),
+          site.restored(source.repository, "--latest", "--document-bucket", elsewhere(minio)) as target):
+        assert len(copies(source.repository)) == 1 and source.library.wrong(at(target)) == []
+    with check("a scheduled and a single point then share the copies"):
+        source.point()
+        cluster.ok("backup", "create", source.repository, "--recipient", site.recipient)
+        points = [each for each in manifests(source.repository) if content(each)["kind"] == "point"]
+        assert [forms(each) for each in points[-2:]] == [{"sharedLists"}] * 2 and len(copies(source.repository)) == 3
 
 
 @pytest.mark.full

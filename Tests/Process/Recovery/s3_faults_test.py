@@ -3,6 +3,7 @@
 import http.client
 import itertools
 import json
+import re
 import socket
 import sys
 import threading
@@ -31,6 +32,8 @@ OTHER_KEY = 403, b"<Error><Code>AccessDenied</Code><Message>not authorized to pe
 class Proxy(ThreadingHTTPServer):
     """Forwards to S3, and serves credentials at /credentials."""
 
+    request_queue_size = 128
+
     def __init__(self, server):
         super().__init__((HOST, 0), Forwarder)
         self.upstream, self.endpoint = server.port, f"http://{HOST}:{self.server_port}"
@@ -38,6 +41,10 @@ class Proxy(ThreadingHTTPServer):
         self.trigger, self.until = None, 0
         # The refusals of objects by their ETags, and the number of writes that are still to get SlowDown.
         self.unreadable, self.slow_writes = {}, 0
+        # The ids of further versions that are archived, also in listings.
+        self.archived = set()
+        # A function that each request passes through first. It returns true if the request is to be dropped.
+        self.hold = lambda _: False
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def throttle(self, method):
@@ -59,6 +66,8 @@ class Forwarder(BaseHTTPRequestHandler):
         if self.path == "/credentials":
             proxy.refreshes += 1
             return self.respond(200, proxy.credentials.pop()) if proxy.credentials else self.respond(500, b"")
+        if proxy.hold(self):
+            return None
         if self.command == proxy.trigger and "/packs/" in self.path:
             proxy.trigger, proxy.until = None, time.monotonic() + OUTAGE_SECONDS
         if self.command in ("PUT", "POST"):
@@ -71,11 +80,19 @@ class Forwarder(BaseHTTPRequestHandler):
         upstream.request(self.command, self.path, body, dict(self.headers))
         response = upstream.getresponse()
         refusal = proxy.unreadable.get(response.getheader("ETag")) if self.command in ("GET", "HEAD") else None
+        if response.getheader("x-amz-version-id") in proxy.archived and "retention" not in self.path:
+            refusal = ARCHIVED
         if refusal and self.command == "GET":
             self.respond(*refusal)
+        elif "versions" in self.path.partition("?")[2]:
+            self.respond(response.status, re.sub(rb"<Version>.*?</Version>", self.with_class, response.read()))
         else:
             self.respond(response.status, response.read(), response.getheader("Content-Length"), is_archived=refusal == ARCHIVED)
         return upstream.close()
+
+    def with_class(self, version):
+        is_archived = any(each.encode() in version[0] for each in self.server.archived)
+        return version[0].replace(b">STANDARD<", b">DEEP_ARCHIVE<") if is_archived else version[0]
 
     def respond(self, status, body, length=None, is_archived=False):
         self.send_response(status)
@@ -180,6 +197,106 @@ def test_an_archived_document_is_only_damage(site, server, proxy):
         cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
         wait_archived(site.ctl, cluster)
         assert "lacks 1 document" in site.ctl.fails("backup", "verify", repository, *site.identity)
+
+
+def make_library(site, server, proxy, name):
+    """A node with the members' roles, whose documents and backups pass through the proxy. Returns it and the repository."""
+    server.create_bucket(name, locks=False)
+    role = server.role("cluster", BUCKET, name, ("documents", name, "live"))
+    cluster = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])
+    cluster.ok("settings", "set", "document-threshold", "1KiB")
+    cluster.ok("settings", "set", "document-bucket", f"s3://{name}/live?endpoint={proxy.endpoint}")
+    return cluster, proxy.url(name)
+
+
+@pytest.mark.full
+def test_members_lengthen_the_locks_of_documents_and_replace_an_archived_copy(site, server, proxy):
+    (cluster, url), library = make_library(site, server, proxy, "shared"), documents.Library()
+    team = Spinectl(site.binaries, server.role("recovery", BUCKET, "shared", ("documents", "shared", "new")))
+
+    def point(*options):
+        """Returns the lock of each copy."""
+        moment = now()
+        cluster.ok("backup", "enable", "--repository", url, "--recipient", site.recipient, "--archive-interval", "1s", *options)
+        processes.wait_until("the point", lambda: cluster.json("backup", "status").get("last_point_time", "") > moment, 120, 0.3)
+        return [server.client().get_object_retention(Bucket=BUCKET, Key=each["Key"], VersionId=each["VersionId"])["Retention"]
+                for each in versions(server, "shared/documents/")]
+
+    library.put(fhir.Server(cluster.nodes[0].fhir), "Binary/a", 2_000)
+    with check("a longer --keep extends the lock, and a shorter one neither shortens it nor fails"):
+        (first,), (longer,) = (point("--object-lock", "governance", "--keep", keep) for keep in ("2d", "5d"))
+        assert longer["RetainUntilDate"] - first["RetainUntilDate"] >= timedelta(days=3)
+        assert point("--object-lock", "governance", "--keep", "1d") == [longer]
+        assert "the recovery point failed" not in log(cluster.nodes[0])
+    with check("a compliance lock never rests on a governance lock"):
+        assert [each["Mode"] for each in point("--object-lock", "compliance", "--keep", "6d")][-1] == "COMPLIANCE"
+        assert not [each for each in team.run("backup", "audit", "--repository", url).stdout.splitlines() if "documents/" in each]
+    with check("an archived copy is copied again"):
+        earlier = versions(server, "shared/documents/")
+        proxy.archived = {each["VersionId"] for each in earlier}
+        assert len(point("--keep", "6d")) == len(point("--keep", "6d")) == len(earlier) + 1
+    with check("a restore reads the original beneath a later version"):
+        wait_archived(site.ctl, cluster)
+        cluster.ok("backup", "disable")
+        time.sleep(1.1)
+        trusted = now()
+        for each in versions(server, "shared/documents/"):
+            server.client().put_object(Bucket=BUCKET, Key=each["Key"], Body=bytes(each["Size"]))
+        team.ok("backup", "restore", url, *site.identity, "--latest", "--trusted-before", trusted, "--data-dir", site.path("data"),
+                "--document-bucket", server.url("shared", "new"))
+        assert stored(server, "shared", "new/") == stored(server, "shared", "live/")
+
+
+def stored(server, bucket, prefix):
+    return sorted(server.client().get_object(Bucket=bucket, Key=key)["Body"].read() for key in documents.parts(server, bucket, prefix))
+
+
+@pytest.mark.full
+def test_a_restore_has_32_requests_for_documents_in_flight(site, server, proxy):
+    (cluster, url), library = make_library(site, server, proxy, "many"), documents.Library()
+    for number in range(64):
+        library.put(fhir.Server(cluster.nodes[0].fhir), f"Binary/b{number}", 2_000)
+    cluster.ok("backup", "enable", "--repository", url, "--recipient", site.recipient)
+    wait_archived(site.ctl, cluster)
+    cluster.kill()
+    waiting, enough = set(), threading.Event()
+
+    def hold(request):
+        """No read of a copy gets its response until 32 are waiting."""
+        if request.path.startswith(f"/{BUCKET}/many/documents/"):
+            waiting.add(request.path)
+            if len(waiting) == 32:
+                enough.set()
+            enough.wait()
+
+    proxy.hold = hold
+    try:
+        Spinectl(site.binaries, server.administrator).ok("backup", "restore", url, *site.identity, "--latest", "--data-dir", site.path("data"),
+                                                         "--document-bucket", server.url("many", "new"))
+    finally:
+        enough.set()
+    assert len(waiting) == 64 and stored(server, "many", "new/") == stored(server, "many", "live/")
+
+
+@pytest.mark.full
+def test_a_stalled_request_is_repeated(site, server, proxy):
+    (cluster, _), library = make_library(site, server, proxy, "stalled"), documents.Library()
+    base, attempts, done = fhir.Server(cluster.nodes[0].fhir), [], threading.Event()
+
+    def hold(request):
+        """The first write and the first read of the part never get a response."""
+        if not request.path.endswith(".000000") or request.command == "HEAD":
+            return False
+        attempts.append(request.command)
+        return attempts.count(request.command) == 1 and done.wait()
+
+    proxy.hold = hold
+    try:
+        library.put(base, "Binary/a", 2_000)
+        assert library.latest().wrong(base) == []
+    finally:
+        done.set()
+    assert attempts.count("PUT") >= 2 and attempts.count("GET") >= 2
 
 
 @pytest.mark.full
