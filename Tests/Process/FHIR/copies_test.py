@@ -25,7 +25,10 @@ ANY = range(200, 500)
 
 
 def send(cluster, base, method, path, statuses=(200,), body=None, headers=None):
+    attempts = []
+
     def attempt():
+        attempts.append(path)
         node = next(node for node in cluster.nodes if node.running())
         server = fhir.Server(f"{node.fhir.rpartition('/')[0]}/{base}")
         try:
@@ -36,7 +39,9 @@ def send(cluster, base, method, path, statuses=(200,), body=None, headers=None):
             server.close()
 
     answer = eventually(f"{method} {path}", attempt)
-    assert answer.status in statuses, (method, path, answer)
+    # An earlier attempt may have been applied. The comparison of the copies shows whether the pair is merged.
+    is_repeated = len(attempts) > 1 and path.endswith(PAIR) and answer.status == 422
+    assert answer.status in statuses or is_repeated, (method, path, answer)
     return answer
 
 
