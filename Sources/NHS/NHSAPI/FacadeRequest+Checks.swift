@@ -95,6 +95,8 @@ extension ServiceError {
                 "The request timed out, and may or may not have been applied. Send it again with the same X-Request-ID"
             )
             advisesRepetition = true
+        case _ where failure.diagnostics.contains(RecordServiceError.overloadReason):
+            self.init(.serviceUnavailable, failure.diagnostics)
         default:
             self.init(
                 failure.isStoreUnavailable ? .unableToCallService : .serviceUnavailable,
