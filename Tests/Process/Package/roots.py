@@ -75,7 +75,9 @@ class Root:
         container = processes.start_owned(
             ["sh", "-ec", join + 'exec "$@"', "sh",
              "systemd-nspawn", "--boot", "--register=no", "--keep-unit", "--console=pipe", "--link-journal=no",
-             "--resolv-conf=off", f"--network-namespace-path={network}", "--directory", self.path],
+             "--resolv-conf=off", f"--network-namespace-path={network}", "--directory", self.path,
+             # Without this, Debian 13's systemd refuses a host that has cgroups of version 1.
+             "SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1"],
             log, last_signal=signal.SIGTERM)
 
         def first_process():
