@@ -31,29 +31,33 @@ package final class RequestAccount: Sendable {
     package func takeRefusal() -> Refusal? { state.withLock { $0.refusal.take() } }
 
     fileprivate func change(by growth: Int, force: Bool) -> Refusal? {
-        let (old, new) = used.add(growth, ordering: .relaxed)
-        guard old / Self.unitBytes != new / Self.unitBytes else { return nil }
+        var old: Int = bytes
+        while old / Self.unitBytes == (old + growth) / Self.unitBytes {
+            let (isDone, found) = used.weakCompareExchange(
+                expected: old, desired: old + growth, ordering: .relaxed)
+            if isDone { return nil }
+            old = found
+        }
+        // Bytes count only once they are granted, or another thread's release would reserve them by force.
         return state.withLock { state in
             let reservation = state.reservation ?? MemoryReservation(ofRequestIn: budget)
             state.reservation = reservation
-            var refusal: Refusal?
-            if growth > 0, !force {
-                if bytes > budget.requestBytesMax {
-                    refusal = .limit
-                } else if !reservation.resize(to: reservedBytes) {
-                    refusal = .overload
-                }
-                guard refusal != nil else { return nil }
-                used.subtract(growth, ordering: .relaxed)
-                state.refusal = refusal
+            if growth > 0, !force, case let wanted = bytes + growth,
+                wanted > budget.requestBytesMax || !reservation.resize(to: reserved(for: wanted))
+            {
+                state.refusal = wanted > budget.requestBytesMax ? .limit : .overload
+                return state.refusal
             }
-            reservation.forceResize(to: reservedBytes)
-            return refusal
+            let total: Int = used.add(growth, ordering: .relaxed).newValue
+            reservation.forceResize(to: reserved(for: total))
+            return nil
         }
     }
 
     /// In a small budget, the largest request alone may have more than it has reserved.
-    private var reservedBytes: Int { min(bytes - bytes % Self.unitBytes, budget.limitBytes / 2) }
+    private func reserved(for bytes: Int) -> Int {
+        min(bytes - bytes % Self.unitBytes, budget.limitBytes / 2)
+    }
 }
 
 /// Memory of a request that is freed together, at the latest on deinit. Any thread may use it.

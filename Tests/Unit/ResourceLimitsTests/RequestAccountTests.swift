@@ -57,6 +57,18 @@ import Testing
         #expect(reserved == 0 && kept.account.bytes == 0 && !kept.isOpen)
     }
 
+    @Test func concurrentPartsOfARequestStayWithinItsShare() async {
+        let (largest, other) = (request(), request())
+        #expect(largest.add(512 * Self.mib) == nil)
+        await withTaskGroup { group in
+            for _ in 0..<8 {
+                group.addTask { for _ in 0..<20_000 { _ = other.add(8 * Self.mib) } }
+            }
+        }
+        #expect(other.account.bytes == 384 * Self.mib)
+        withExtendedLifetime(largest) {}
+    }
+
     @Test func aSmallBudgetStillServesOneLargestResource() {
         let budget = MemoryBudget(limitBytes: 64 * Self.mib)
         let (first, second) = (RequestAccount(in: budget), RequestAccount(in: budget))
