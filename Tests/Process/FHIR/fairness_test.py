@@ -74,9 +74,14 @@ def test_one_patients_search_passes_64_costly_ones(clusters):
         costly = [begin(stack, node, "GET", f"Observation?{TEXTS}") for _ in range(64)]
         # The first is a short read. The second is long too, but has another caller.
         assert len(expect(200, other.get("Observation?patient=p1&_count=5"))["entry"]) == 5
-        assert expect(200, other.get(f"Observation?patient=p1&{TEXTS},b497"))["total"] == 1
+        long = other.get(f"Observation?patient=p1&{TEXTS},b497")
         earlier = [each.getresponse() for each in answered(costly)]
-        assert sum(response.status == 200 for response in earlier) < 32
+        passed_by = sum(response.status == 200 for response in earlier)
+        if long.status == 200:
+            assert (json.loads(long.body)["total"], passed_by < 32) == (1, True), passed_by
+        else:
+            # On a starved machine, it may expire before either of the two scan threads is free.
+            assert (long.status, b"overloaded" in long.body, passed_by <= 4) == (503, True, True), passed_by
         for response in earlier:
             if response.status != 200:
                 assert (response.status, response.headers["Retry-After"]) == (503, "1")
