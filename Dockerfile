@@ -11,9 +11,10 @@ RUN --mount=type=bind,target=/packages \
     . /etc/os-release; \
     set -- /packages/spine-record-store_*+deb"$VERSION_ID"_"$(dpkg --print-architecture)".deb; \
     [ "$#" = 1 ] && [ -f "$1" ] || { echo "the build context must hold exactly one package for Debian $VERSION_ID; the build argument DEBIAN chooses the release" >&2; exit 1; }; \
+    apt-get update; \
+    DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends passwd; \
     groupadd --gid 10001 spine; \
     useradd --uid 10001 --gid 10001 --home-dir /var/lib/spine --no-create-home --shell /usr/sbin/nologin spine; \
-    apt-get update; \
     DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends bash ca-certificates curl "$1"; \
     rm -rf /var/lib/apt/lists/*
 
