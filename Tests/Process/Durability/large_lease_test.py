@@ -7,13 +7,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from Durability.lease_test import keep_alive
+from Durability.sickdisk import readiness
 from Harness.calls import PATIENCE, eventually, failure
 from Harness.checks import check
 from Harness.cluster import log
 from lib import etcd
-
-from Durability.lease_test import keep_alive
-from Durability.sickdisk import readiness
 
 MEMORY_BYTES = 1 << 30
 # A deletion counts for five times its key, so these few exceed the 128 MiB of one write.
