@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+import grpc
 import pytest
 from Durability.lease_test import keep_alive
 from Durability.sickdisk import readiness
@@ -24,7 +25,15 @@ def attach(client, lease, count, key_bytes=16):
     def put(first):
         puts = [{"request_put": {"key": f"held/{number:07}".ljust(key_bytes, "-").encode(), "value": b"1", "lease": lease}}
                 for number in range(first, min(first + 128, count))]
-        return client.txn(success=puts, timeout=PATIENCE)["header"]["revision"]
+        return eventually("a batch of puts", lambda: attempt(puts))
+
+    def attempt(puts):
+        try:
+            return client.txn(success=puts, timeout=PATIENCE)["header"]["revision"]
+        except grpc.RpcError as error:
+            if error.code() != grpc.StatusCode.UNAVAILABLE:
+                raise
+        return None
 
     if lease:
         client.call("LeaseGrant", {"ID": lease, "TTL": 3_600}, PATIENCE)
