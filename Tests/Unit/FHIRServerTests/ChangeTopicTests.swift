@@ -183,7 +183,10 @@ extension JSONValue {
             let labelled = ",'meta':{'security':[{'code':'R'}]}"
             let flags = [Self.flag("own"), Self.flag("other", of: "ben"), Self.flag("r", labelled)]
             for (client, expected) in [
-                (admin.with("patient/Flag.rs user/Subscription.cu", patient: "ada"), ["own", "r"]),
+                (
+                    admin.with("patient/Flag.rs system/Subscription.cu", patient: "ada"),
+                    ["own", "r"]
+                ),
                 (admin.with("user/*.cruds"), ["other", "own"]),
             ] {
                 gatekeeper.state.withLock { ($0.policy, $0.audits) = (.enforced, true) }

@@ -52,14 +52,22 @@ import Testing
                     "$export?_since=2000&_type=Observation&_typeFilter=Observation%3Fcode%3DK",
                     "\(observations) Observation/b2"
                 ),
-                ("Patient/$export?_since=2000&patient=Patient/ada", ""),
-                ("Group/b8/$export?_since=2000", "Patient/ben"),
+                // Without a note, each may have been in any record.
+                (
+                    "Patient/$export?_since=2000&patient=Patient/ada",
+                    "\(observations) Observation/b2"
+                ),
+                ("Group/b8/$export?_since=2000", "\(observations) Patient/ben Observation/b2"),
             ] {
                 #expect(try await deleted(admin, path) == expected, "\(path)")
             }
-            #expect(try await deleted(admin.ada, "$export?_since=2000") == "")
             let partial = admin.with("system/Patient.rs system/Observation.rs?code=K")
-            #expect(try await deleted(partial, "$export?_since=2000") == "Patient/ben")
+            for client in [admin.ada, partial] {
+                let reply = try await client.get("$export?_since=2000", FHIRClient.respondAsync)
+                #expect(reply.status == 410 && reply.says("has been erased"))
+            }
+            #expect(
+                try await deleted(partial, "$export?_since=2000&_type=Patient") == "Patient/ben")
         }
     }
 
