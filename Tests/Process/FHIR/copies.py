@@ -50,7 +50,7 @@ class ExportFollower:
 
 
 class NotifiedFollower:
-    """It must subscribe while nothing matches."""
+    """It subscribes, and then starts from a search."""
 
     def __init__(self, send, name, query, receiver):
         self.path, self.receiver = f"/in/{name}", receiver
@@ -59,10 +59,11 @@ class NotifiedFollower:
             "_criteria": {"extension": [{"url": f"{BACKPORT}-filter-criteria", "valueString": query}]},
             "channel": {"type": "rest-hook", "endpoint": f"{receiver.url}/{name}", "payload": "application/fhir+json",
                         "_payload": {"extension": [{"url": f"{BACKPORT}-payload-content", "valueCode": "full-resource"}]}}})
+        self.first = search(send, query)
 
-    @property
-    def copy(self):
-        copy = {}
+    def received(self):
+        """Returns the copy."""
+        copy = dict(self.first)
         for body in [body for _, path, _, body, _ in list(self.receiver.requests) if path == self.path]:
             for entry in json.loads(body)["entry"][1:]:
                 if entry["request"]["method"] == "DELETE":

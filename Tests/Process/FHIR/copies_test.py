@@ -92,7 +92,7 @@ def test_copies_stay_right_through_changes_of_leader(clusters, receiver, seed):
         for base, query, exports, notified in followers:
             found = search(base, query)
             assert exports.catch_up() == found, query
-            eventually(f"the notifications of {query}", lambda follower=notified, found=found: follower.copy == found, pause=0.05)
+            eventually(f"the notifications of {query}", lambda follower=notified, found=found: follower.received() == found, pause=0.05)
 
     compare()
     for turn in range(sized(2, 12)):

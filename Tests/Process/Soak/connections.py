@@ -1,6 +1,7 @@
 """Persistent connections to the members, shared by all clients."""
 
 import ssl
+import threading
 from typing import Any
 
 import grpc
@@ -8,8 +9,10 @@ from lib import fhir, records
 from lib.cluster import Node
 from lib.secured import SecuredCluster
 
-CHANNEL_OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
+CHANNEL_OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), ("grpc.max_receive_message_length", 64 << 20)]
 TRANSIENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+# Set while a greedy client overloads a member, which may then refuse a request of another client.
+OVERLOAD = threading.Event()
 
 
 class Unavailable(Exception):
@@ -49,5 +52,6 @@ class Connections:
         if "failed to connect" in error.details():
             # The channel would back off for longer than the member is away.
             self.channels.pop(node.name, None)
-        kind = Unavailable if error.code() in TRANSIENT else Unexpected
+        is_refused = OVERLOAD.is_set() and error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED
+        kind = Unavailable if error.code() in TRANSIENT or is_refused else Unexpected
         return kind(f"{node.name}: {error.code().name}: {error.details()}")

@@ -1,9 +1,10 @@
 """The processes and disks of the cluster under test."""
 
 import json
+import re
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from pathlib import Path
 from random import Random
@@ -29,6 +30,8 @@ SUBSCRIPTIONS_PER_CALLER = 2
 # The clients log in only once.
 FLAGS = ["--disk-reserve-bytes", str(1 << 20), "--auth-token-ttl", "43200",
          "--heartbeat-interval", str(HEARTBEAT_MILLISECONDS), "--election-timeout", str(ELECTION_MILLISECONDS)]
+# The thread pools of a large machine. The memory stays small, because the members share this one.
+POOLS = ["--cores", "32", "--read-threads", "256", "--prefetch-threads", "64", "--scan-threads", "16", "--apply-threads", "16", "--compaction-threads", "16"]
 
 
 class Deployment(SecuredCluster):
@@ -44,11 +47,12 @@ class Deployment(SecuredCluster):
         super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *tracing])
         # A short log makes members that were away fetch snapshots.
         self.flags += ["--log-bytes-kept", str(max(8, megabytes // 8) << 20)]
-        # The thread pools of a large machine. The cache stays small, because the members share this one.
-        self.flags += ["--cores", "32", "--memory-bytes", str(8 << 30), "--cache-bytes", str(768 << 20)]
-        if megabytes:
-            # Memory levels off only once the cache is full.
-            self.flags += ["--cache-bytes", str(max(64, megabytes // 32) << 20)]
+        # In a long run, memory levels off only once the cache is full.
+        cache = max(64, megabytes // 32) << 20 if megabytes else 768 << 20
+        self.memory_bytes = cache + (1_280 << 20)
+        self.flags += [*POOLS, "--memory-bytes", str(self.memory_bytes), "--cache-bytes", str(cache)]
+        # The most memory that any process of a member has had, as of its end.
+        self.peak_bytes: dict[str, int] = {}
         self.faults = Faults(self)
         self.webhook = Receiver()
         self.flags += ["--pds-base", PDS_BASE, "--scr-base", CARE_BASE, "--eps-base", PDS_BASE, "--ods-base", CARE_BASE,
@@ -149,6 +153,26 @@ class Deployment(SecuredCluster):
         self.join_flags = shlex.split(" ".join(json.loads(added.stdout)["options"]))
         self.boot([node])
         self.nodes.append(node)
+
+    def _note_peaks(self, nodes: list[Node] | None) -> None:
+        for node in nodes or self.nodes:
+            # A process that has exited has no such line, or no file.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                for kibibytes in re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{node.pid}/status").read_text()):
+                    self.peak_bytes[node.name] = max(self.peak_bytes.get(node.name, 0), int(kibibytes) << 10)
+
+    def stop(self, only: list[Node] | None = None) -> list[str]:
+        self._note_peaks(only)
+        return list(super().stop(only))
+
+    def kill(self, only: list[Node] | None = None) -> None:
+        self._note_peaks(only)
+        super().kill(only)
+
+    def memory_excesses(self) -> list[str]:
+        """Call it once the members have been stopped."""
+        return [f"{node.name} has used {self.peak_bytes[node.name] >> 20} MiB, with --memory-bytes of {self.memory_bytes >> 20} MiB"
+                for node in self.members if self.peak_bytes[node.name] > self.memory_bytes]
 
     def cut_power(self, nodes: list[Node]) -> None:
         for node in nodes:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from lib import documents, s3
 from lib.cluster import Node
 
+from .bucket import Bucket
 from .connections import Connections
 from .deployment import CARE_BASE
 from .nhs_bases import resources
@@ -28,21 +29,23 @@ class Documents:
     def __init__(self, world: "World", server: s3.Server) -> None:
         """Starts the client."""
         server.create_bucket(BUCKET, locks=False)
-        world.insist("settings", "set", "document-bucket", server.url(BUCKET, "soak"))
+        self.bucket = Bucket(server)
+        world.insist("settings", "set", "document-bucket", server.url(BUCKET, "soak").replace(server.endpoint, self.bucket.endpoint))
         self.world, self.server, self.stops, self.restores = world, server, threading.Event(), itertools.count(1)
         self.root = REST(world.deployment, world.root_connections, TRANSFER_SECONDS)
         self.contents: dict[str, bytes] = {}
         self.client = in_background(self._run)
 
+    def store(self, key: str, data: bytes) -> None:
+        self.root.request("PUT", f"/{CARE_BASE}/{key}", (201, 412), documents.resource(key, data), {"If-None-Match": "*", "Prefer": "return=minimal"})
+        self.contents[key] = data
+        if documents.data_of(self.root.request("GET", f"/{CARE_BASE}/{key}")) != data:
+            raise Failure(f"another member gives other content for {key}")
+
     def _run(self) -> None:
         for turn in itertools.count():
             key = f"{'DocumentReference' if turn % 2 else 'Binary'}/scan-{turn}"
-            data = documents.content(key, documents.LARGE if turn == 2 else documents.SMALL)
-            self.root.request("PUT", f"/{CARE_BASE}/{key}", (201, 412), documents.resource(key, data),
-                              {"If-None-Match": "*", "Prefer": "return=minimal"})
-            self.contents[key] = data
-            if documents.data_of(self.root.request("GET", f"/{CARE_BASE}/{key}")) != data:
-                raise Failure(f"another member gives other content for {key}")
+            self.store(key, documents.content(key, documents.LARGE if turn == 2 else documents.SMALL))
             # Ever more rarely, because every restore copies them all.
             if self.stops.wait(PAUSE_SECONDS + turn):
                 return

@@ -13,6 +13,7 @@ from Durability.sickdisk import FULL, HUNG, LOW, readiness
 from lib import processes
 from lib.cluster import Node
 
+from .burdens import greedy_client, huge_record, misbehaving_bucket
 from .lasting_faults import cut_one_way, cut_pair, skew_clocks, slow_disk
 from .model import now
 from .timing import POLL_SECONDS
@@ -180,4 +181,4 @@ def _exchange(first: Path, second: Path) -> None:
 
 FAULTS: list[Callable[[World, Random], None]] = [
     kill, pause, power_loss, lose_zone, damage_table, absent_repository, full_disk, hung_disk, rebuild_without_space,
-    cut_pair, cut_one_way, slow_disk, skew_clocks]
+    cut_pair, cut_one_way, slow_disk, skew_clocks, greedy_client, huge_record, misbehaving_bucket]

@@ -1,4 +1,4 @@
-"""Soak runs with full, hung and slow disks, cut links and skewed clocks."""
+"""Soak runs with full, hung and slow disks, cut links, skewed clocks, and clients, records and buckets that burden the members."""
 
 import pytest
 
@@ -14,6 +14,11 @@ def test_a_full_and_a_hung_disk(binaries):
 def test_lasting_faults(binaries):
     soak(binaries, "--steps", "4", "--restores", "1",
          *(f"--only={name}" for name in ("cut_pair", "cut_one_way", "slow_disk", "skew_clocks", "split", "merge", "revert", "contend")))
+
+
+def test_burdens(binaries):
+    soak(binaries, "--steps", "3", "--restores", "1",
+         *(f"--only={name}" for name in ("greedy_client", "huge_record", "misbehaving_bucket", "create_or_delete", "split", "merge")))
 
 
 def test_a_rebuild_without_space(binaries):

@@ -5,6 +5,7 @@ import json
 import uuid
 from typing import Any
 
+from lib.cluster import Node
 from lib.fhir import Answer
 
 from .connections import Connections, Unavailable, Unexpected
@@ -16,7 +17,8 @@ from .waiting import eventually
 class REST:
     """Threads may share it."""
 
-    def __init__(self, deployment: Deployment, connections: Connections, seconds: float = REQUEST_SECONDS) -> None:
+    def __init__(self, deployment: Deployment, connections: Connections, seconds: float = REQUEST_SECONDS, only: Node | None = None) -> None:
+        self.only = only
         self.deployment, self.connections, self.turns, self.seconds = deployment, connections, itertools.count(), seconds
 
     def request(self, method: str, url: str, statuses: tuple[int, ...] = (200,), body: object = None,
@@ -28,7 +30,7 @@ class REST:
                headers: dict[str, str] | None = None) -> Answer:
         """Tries the members in turn, with one X-Request-ID."""
         def attempt() -> Answer:
-            nodes = self.deployment.healthy
+            nodes = [self.only] if self.only else self.deployment.healthy
             server = self.connections.base(nodes[next(self.turns) % len(nodes)], mount, self.seconds)
             try:
                 answer = server.request(method, path, body, sent)

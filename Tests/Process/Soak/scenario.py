@@ -68,7 +68,8 @@ class Scenario:
         lose_member(world, self._chance("death"))
         last = self._settle()
         world.deployment.shut_down()
-        world.problems += check_histories(world.histories) + check_telemetry(world.deployment)
+        world.log(f"the members have used up to {max(world.deployment.peak_bytes.values()) >> 20} MiB")
+        world.problems += check_histories(world.histories) + check_telemetry(world.deployment) + world.deployment.memory_excesses()
         writes = [write.outcome for history in world.histories for write in history.writes]
         world.log(f"checked {len(writes)} writes ({writes.count(Outcome.UNKNOWN)} with an unknown outcome), "
                   f"{sum(len(history.reads) for history in world.histories)} reads "

@@ -28,6 +28,7 @@ class SubscriptionQuota:
         while True:
             concurrently(*[partial(self._subscribe, self.caller, (200, 201, 422))] * 2)
             ids = [entry["resource"]["id"] for entry in self.caller.request("GET", f"/{CARE_BASE}/Subscription")["entry"]]
+            ids = [name for name in ids if name.startswith("quota-")]
             if len(ids) != SUBSCRIPTIONS_PER_CALLER:
                 raise Failure(f"a caller with a quota of {SUBSCRIPTIONS_PER_CALLER} has the Subscriptions {ids}")
             if self.stops.wait(PAUSE_SECONDS):

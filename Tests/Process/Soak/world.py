@@ -131,7 +131,8 @@ class World:
         self.lives = Lives(self, USER)
         self.housekeeping = Housekeeping(self)
         self.documents = Documents(self, self.document_server) if self.document_server else None
-        self.quota = SubscriptionQuota(REST(deployment, self.connections), REST(deployment, self.root_connections))
+        # The service's own quota must leave room for the Subscription of `Lives`.
+        self.quota = SubscriptionQuota(REST(deployment, self.root_connections), REST(deployment, self.connections))
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
                              "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS + self.megabytes}s")
