@@ -56,7 +56,7 @@ extension Partition {
     package func nextLinkCheck(
         of place: ChangePlace, every interval: Duration, at now: ContinuousClock.Instant
     ) async -> ContinuousClock.Instant? {
-        await (db.settings.partitioned?.links ?? caches.links).nextCheck(
+        await (db.linkWatch ?? caches.links).nextCheck(
             of: place, in: self, every: interval, at: now)
     }
 

@@ -18,6 +18,8 @@ extension Database {
     var hasWholeViews: Bool { settings.partitioned == nil }
     /// nil if members read the definitions from their own replica.
     var definitionLease: DefinitionLease? { settings.partitioned?.definitions }
+    /// nil if the base's only partition keeps it.
+    var linkWatch: LinkWatch? { settings.partitioned?.links }
 
     /// This member's replica of a partition; nil if it has none.
     func replica(of partition: Int, for kind: PartitionCallKind? = nil) async -> Partition? {

@@ -41,9 +41,8 @@ package struct PatientPast: Sendable {
                 try ids.map { try state(of: $0, in: judge.view) }
             }
         }
-        var (before, after): ([State], [State]) = (
-            try await states(of: [id], -1), try await states(of: [id], 0)
-        )
+        var before: [State] = try await states(of: [id], -1)
+        var after: [State] = try await states(of: [id], 0)
         let survivors: [String] = Set((before + after).compactMap { $0.identity?.current })
             .subtracting([id]).sorted()
         if !survivors.isEmpty {

@@ -122,7 +122,8 @@ package struct RepositoryCopy: Sendable {
         var manifests = Prefetcher(listing, bytes: \.bytes) {
             [self] listed -> ([Pack], ObjectLock?) in
             let manifest: ChainManifest = try await listed.read(from: source).manifest
-            return (manifest.documentLists, try await lock(of: manifest, listed))
+            let lock: ObjectLock? = try await self.lock(of: manifest, listed)
+            return (manifest.documentLists, lock)
         }
         var (lists, locks) = ([(UInt64, Pack)](), [UInt64: ObjectLock]())
         for listed in listing {
