@@ -133,7 +133,7 @@ extension [(TestRecordService, FHIRServerSettings)] {
     @Test(arguments: [nil, 3]) func aFollowingBaseListsAndClearsItsOwnRecords(partitions: Int?)
         async throws
     {
-        try await withServices(.shared) { admin, _, bases in
+        try await withServices(.separate) { admin, _, bases in
             try await bases.add("fhir-own", partitions: partitions, beside: admin)
             let story = try await Story(admin, bases)
             for id in ["one", "two"] { try await story.allergy(id, in: "fhir-own") }
@@ -144,7 +144,7 @@ extension [(TestRecordService, FHIRServerSettings)] {
                 #expect(list.body.items("parameter").count == 2 && !list.says(source))
                 #expect(list.says("AllergyIntolerance/one") && list.says("AllergyIntolerance/two"))
             }
-            let other = try await story.send("GET /fhir-own/Patient/9991000003/$merge-review")
+            let other = try await story.send("GET /fhir-own/Patient/9000000009/$merge-review")
             #expect(other.body.items("parameter").isEmpty)
             for (query, counts) in [
                 ("record=AllergyIntolerance/one", [1, 1]), ("all=true", [1, 0]),
