@@ -188,6 +188,7 @@ package struct FHIRFailure: Error, Sendable {
     package init(wrapping error: any Error) {
         switch error {
         case let failure as FHIRFailure: self = failure
+        case let error as RecordServiceError: self.init(error)
         case let error as SearchError:
             switch error.kind {
             case .invalid: self.init(.invalidRequest, .value, error.message)

@@ -76,10 +76,11 @@ extension ServiceError {
     ///
     /// - Parameter invalid: the API's code for a request that the FHIR layer rejects.
     init(_ error: any Error, invalid: Code) {
-        guard let failure = error as? FHIRFailure else {
+        guard error is FHIRFailure || error is RecordServiceError else {
             self = error as? ServiceError ?? ServiceError(.internalError, "\(error)")
             return
         }
+        let failure = FHIRFailure(wrapping: error)
         switch failure.status {
         case _ where failure.isContended: self = .contended
         case _ where failure.code == .lockError: self.init(.held, failure.diagnostics)
@@ -95,7 +96,8 @@ extension ServiceError {
                 "The request timed out, and may or may not have been applied. Send it again with the same X-Request-ID"
             )
             advisesRepetition = true
-        case _ where failure.diagnostics.contains(RecordServiceError.overloadReason):
+        case _ where failure.cause == .memory,
+            _ where failure.diagnostics.contains(RecordServiceError.overloadReason):
             self.init(.serviceUnavailable, failure.diagnostics)
         default:
             self.init(

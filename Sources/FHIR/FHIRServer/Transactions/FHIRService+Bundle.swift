@@ -128,9 +128,7 @@ extension FHIRService {
             }
             return EntryResult(index: entry.index, answer: response, bytesRead: answer.bytesRead)
         } catch {
-            let failure: FHIRFailure =
-                (error as? RecordServiceError).map { FHIRFailure($0) }
-                ?? FHIRFailure(wrapping: error)
+            let failure = FHIRFailure(wrapping: error)
             audit?.noteFailure(failure, ofEntry: entry.request)
             return EntryResult(
                 index: entry.index, answer: BundleEntry.response(failure.at(entry: entry.index)),

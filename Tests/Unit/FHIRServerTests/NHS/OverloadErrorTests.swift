@@ -10,4 +10,12 @@ import Testing
         let error = ServiceError(FHIRFailure(.unavailable(reason: reason)), invalid: .badRequest)
         #expect(error.status == status)
     }
+
+    @Test func aRefusalOfMemoryIsOverloadHoweverItIsThrown() {
+        let refusal = RecordServiceError.noMemory(reason: "the server is overloaded")
+        #expect(FHIRFailure(wrapping: refusal).code == .throttled)
+        for thrown in [refusal, FHIRFailure(refusal)] as [any Error] {
+            #expect(ServiceError(thrown, invalid: .badRequest).status == 503)
+        }
+    }
 }
