@@ -3,18 +3,22 @@
 import http.client
 import json
 import os
+import re
 import select
+import shutil
 import signal
+import subprocess
 from contextlib import ExitStack, closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import pytest
 from FHIR.documents_test import MIB, content, give_bucket, letter, minio  # noqa: F401
 from Harness.calls import eventually
 from Keyspaces.fhir_bases_test import expect, served
 from lib import fhir, reindexing
 from NHS import people
-from NHS.clients import PDS
+from NHS.clients import PDS, new_id
 
 # Each value is compared with the whole text of each candidate.
 TEXTS = "value-string:contains=" + ",".join(f"aaaaaaaaaz{number}" for number in range(99))
@@ -82,3 +86,16 @@ def test_one_patients_search_passes_64_costly_ones(clusters):
             if response.status != 200:
                 assert (response.status, response.headers["Retry-After"]) == (503, "1")
                 assert b"overloaded" in response.read()
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not shutil.which("h2load"), reason="needs h2load")
+def test_each_request_of_a_flood_over_http2_is_served_or_refused_as_overload(clusters):
+    node, patient = clusters.serving(nodes=1).nodes[0], people.patient()
+    expect(201, fhir.Server(node.fhir).put(f"Patient/{patient['id']}", patient))
+    printed = subprocess.run(["h2load", "-n", "12800", "-c", "100", "-m", "128", "-H", f"X-Request-ID: {new_id()}",
+                              f"{PDS(node).base}/Patient/{patient['id']}"], capture_output=True, text=True, timeout=240, check=True).stdout
+    print(printed)
+    counts = re.search(r"status codes: (\d+) 2xx, 0 3xx, 0 4xx, (\d+) 5xx", printed)
+    assert counts and int(counts[1]) > 0 and int(counts[1]) + int(counts[2]) == 12_800, printed
+    PDS(node).read(patient["id"]).ok()
