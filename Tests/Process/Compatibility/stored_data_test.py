@@ -50,7 +50,7 @@ CHANGED = {
     "later requests": {"an unsigned order": {"status": 400, "codes": [["value", "INVALID_VALUE"]]},
                        "the release of the unsigned order": {"status": 400, "codes": [["not-found", "RESOURCE_NOT_FOUND"]]}},
     # The fixtures have no stored value, so they get the new default.
-    "stored settings": {"scr-refuse": "patient-mismatch"},
+    "stored settings": {"scr-refuse": "patient-mismatch", "document-total-max": "1024TiB"},
 }
 # Searches that release 0.1.0 could not run, and their matches. Deleted resources and old versions do not match.
 NEW_SEARCHES = {
