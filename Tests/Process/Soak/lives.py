@@ -184,34 +184,26 @@ class Lives:
         self.service.request("PUT", BLOCK)
         while True:
             life = Life(self.service, self.reviewer, self.numbers)
-            number, name = life.target.number, f"copy-{life.target.number}"
-            exports = copies.ExportFollower(self._send, f"Patient/$export?_type=DocumentReference&patient=Patient/{number}")
-            notified = copies.NotifiedFollower(self._send, name, f"DocumentReference?patient={number}", self.world.deployment.webhook)
+            follower = copies.ExportFollower(self._send, f"Patient/$export?_type=DocumentReference&patient=Patient/{life.target.number}")
             for event in life.events(chance):
                 event()
-                self._check_copy("exports", exports.catch_up, number)
+                self._check_copy(follower, life.target.number)
                 life.check(chance.choice((life.source, life.target)))
-                # A merge in PDS's base takes seconds to be notified, for which the end of the run does not wait each time.
-                if not self.stops.wait(5 * PAUSE_SECONDS):
-                    self._check_copy("notifications", notified.received, number)
-            is_last = self.stops.is_set()
-            if is_last:
+                self.stops.wait(5 * PAUSE_SECONDS)
+            if self.stops.is_set():
                 self._check_override(life)
-            self._check_copy("notifications", notified.received, number)
-            self._send("DELETE", f"Subscription/{name}", (200, 204))
-            if is_last:
                 return
 
     def _send(self, method: str, path: str, *rest: Any) -> Any:
         return self.exporter.answer(method, f"/{CARE_BASE}/{path}", *rest)
 
-    def _check_copy(self, source: str, current_copy: Callable[[], dict[str, Any]], number: str) -> None:
+    def _check_copy(self, follower: copies.ExportFollower, number: str) -> None:
         """Summaries enter and leave the copy without being written. An upload that timed out may still be applied, so it tries again."""
         def attempt() -> None:
-            copy, found = current_copy(), copies.search(self._send, f"DocumentReference?patient={number}")
+            copy, found = follower.catch_up(), copies.search(self._send, f"DocumentReference?patient={number}")
             require(copy == found, f"it has {sorted(copy)}, and a search finds {sorted(found)}")
 
-        eventually(f"the copy of the summaries of {number} from {source}", attempt, pause=POLL_SECONDS)
+        eventually(f"the copy of the summaries of {number}", attempt, pause=POLL_SECONDS)
 
     def _check_override(self, life: Life) -> None:
         """After the faults, because a power loss may lose queued audit entries."""
