@@ -11,7 +11,7 @@ package struct ChainWriter: Sendable {
     private static let searchMax = 20_000
     private static let attemptsMax = 20
     private static let readBackMax = 200
-    private static let writeCheckKey = "checks/write"
+    static let writeCheckKey = "checks/write"
     /// Bounds the disagreement between the clocks of different writers.
     private static let clockMarginSeconds: Int64 = 60
 
@@ -19,6 +19,9 @@ package struct ChainWriter: Sendable {
     /// From the sequence number of the last `synchronize` on.
     private(set) var listed: [ListedManifest] = []
     package private(set) var head: StoredManifest?
+    /// The last manifest that the store refuses to read, if that is after the head. It may be valid, so a link to the
+    /// head could fork the chain. The next manifest follows a break instead.
+    package private(set) var unreadableTail: (sequence: UInt64, problem: BackupProblem)?
 
     package init(store: any ObjectStore) { self.store = store }
 
@@ -67,16 +70,40 @@ package struct ChainWriter: Sendable {
         if listed.isEmpty, first > 1 { listed = try await StoredManifest.list(in: store) }
         try await rereadHead()
         let known = head?.manifest.sequence ?? 0
+        var tail: (sequence: UInt64, problem: BackupProblem)?
         for entry in listed.reversed().prefix(Self.searchMax) where entry.sequence > known {
-            guard let found = try await valid(entry) else { continue }
-            head = found
-            return
+            do {
+                head = try await entry.read(from: store)
+                break
+            } catch let problem as BackupProblem {
+                if let found = try await entry.next?.first(in: store) {
+                    head = found.stored
+                    break
+                }
+                if problem.kind == .unreadable { tail = tail ?? (entry.sequence, problem) }
+            }
         }
+        unreadableTail = tail
+        guard head == nil, let tail else { return }
         // A lifecycle rule may have archived a whole chain, even another cluster's. A new one must not start beside it.
-        guard head == nil, let last = listed.last else { return }
-        do { _ = try await last.read(from: store) } catch let problem as BackupProblem {
-            if problem.kind == .unreadable { throw problem }
-        }
+        guard first > 1 else { throw tail.problem }
+        try await synchronize()
+    }
+
+    /// Takes a manifest's number with an invalid object. Every reader takes a link to that for a gap, whether or not it
+    /// can read the manifests before it.
+    ///
+    /// - Returns: nil if another writer has taken the number.
+    private func placeBreak(at sequence: UInt64, keepUntil: UTCTime, lock: ObjectLock?) async throws
+        -> ChainManifest.Link?
+    {
+        let file = Bytes("The chain breaks here, because its writer could not read its end.\n".utf8)
+        let key: String = ChainManifest.key(sequence)
+        guard try await store.create(key, file, lock: lock),
+            try await StoredManifest.find(sequence, in: store) == nil
+        else { return nil }
+        return ChainManifest.Link(
+            sequence: sequence, sha256: Hex.encode(try Crypto.sha256(file)), keepUntil: keepUntil)
     }
 
     private func valid(_ entry: ListedManifest) async throws -> StoredManifest? {
@@ -136,7 +163,7 @@ package struct ChainWriter: Sendable {
     package struct Superseded: Error {}
 
     /// - Parameters:
-    ///   - known: throw `Superseded` if the chain has a segment above this sequence number.
+    ///   - known: throw `Superseded` if the chain has a segment above this sequence number, and refuse to break it.
     ///   - begun: the end of the chain when a point was cut.
     package mutating func append(
         _ draft: ChainManifest, continuing known: UInt64? = nil,
@@ -151,9 +178,19 @@ package struct ChainWriter: Sendable {
             }
             var manifest = draft
             manifest.follow(head)
-            manifest.sequence = (head?.manifest.sequence ?? 0) + 1
+            manifest.sequence = (unreadableTail?.sequence ?? head?.manifest.sequence ?? 0) + 1
             // Names that are taken by invalid objects.
             for entry in listed where entry.sequence == manifest.sequence { manifest.sequence += 1 }
+            if let tail = unreadableTail, manifest.sequence <= ChainManifest.sequenceMax {
+                guard known == nil else { throw tail.problem }
+                manifest.previous = try await placeBreak(
+                    at: manifest.sequence, keepUntil: manifest.keepUntil, lock: lock)
+                guard manifest.previous != nil else {
+                    try await synchronize(from: head?.manifest.sequence ?? 1)
+                    continue
+                }
+                manifest.sequence += 1
+            }
             if manifest.kind == .point, manifest.origin.isCurrent {
                 manifest.archiveFrom = try await archiveStart(of: manifest, begunAt: begun)
             }
@@ -182,7 +219,7 @@ package struct ChainWriter: Sendable {
                 manifest: manifest, sha256: Hex.encode(try Crypto.sha256(file)),
                 signer: document.signer)
             if try await isFirstValid(stored, isCreated: isCreated) {
-                head = stored
+                (head, unreadableTail) = (stored, nil)
                 return stored
             }
             try await synchronize(from: head?.manifest.sequence ?? 1)

@@ -40,7 +40,8 @@ package enum RepositoryLocation: Hashable, Sendable, CustomStringConvertible {
     package func open(toRead: Bool = false) throws(ObjectStoreError) -> any ObjectStore {
         switch self {
         case .directory(let path): DirectoryStore(path: path)
-        case .s3(let location): try S3Store(location, takesDenialsForDamage: toRead)
+        case .s3(let location):
+            try S3Store(location, probeKey: toRead ? nil : ChainWriter.writeCheckKey)
         }
     }
 

@@ -102,7 +102,7 @@ package protocol ObjectStore: Sendable, CustomStringConvertible {
     func lock(of version: ObjectVersion) async throws -> ObjectLock?
     /// Never shortens a lock.
     ///
-    /// - Returns: false if the version is gone, or its lock has another mode and so cannot become this one.
+    /// - Returns: false if the version is gone or denied, or its lock has another mode and so cannot become this one.
     func extendLock(of version: ObjectVersion, to lock: ObjectLock) async throws -> Bool
     /// - Returns: nil if the caller is not permitted to know.
     func hasLegalHold(_ version: ObjectVersion) async throws -> Bool?

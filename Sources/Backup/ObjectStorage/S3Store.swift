@@ -9,23 +9,24 @@ import XMLReading
 /// The objects under one prefix of an S3 bucket.
 package struct S3Store: ObjectStore {
     private static let archiveClasses: [String?] = ["GLACIER", "DEEP_ARCHIVE"]
+    private static let noLock = "NoSuchObjectLockConfiguration"
 
     private let location: S3Location
     private var client: S3Client
     private let pageSize: Int
-    private let takesDenialsForDamage: Bool
+    private let probeKey: String?
 
     /// Reads the shared AWS files, but contacts nobody.
     ///
-    /// - Parameter takesDenialsForDamage: for a reader, which no single object may stop. A writer whose role has lost
-    ///   a permission would pass over good objects instead.
+    /// - Parameter probeKey: of a small object that tells whether a denial concerns one object or the caller's role. It
+    ///   is created if it is missing. With nil, every denied object counts as unreadable, which suits only a reader.
     package init(
         _ location: S3Location, environment: AWSEnvironment = AWSEnvironment(),
-        pageSize: Int = 1_000, takesDenialsForDamage: Bool = false
+        pageSize: Int = 1_000, probeKey: String? = nil
     ) throws(ObjectStoreError) {
         self.location = location
         self.pageSize = pageSize
-        self.takesDenialsForDamage = takesDenialsForDamage
+        self.probeKey = probeKey
         client = try S3Client(location, environment)
     }
 
@@ -131,14 +132,33 @@ package struct S3Store: ObjectStore {
     package func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent {
         var request = S3Client.Request(key: location.prefix + key, responseBytesMax: limit)
         request.query["versionId"] = version
-        let response = try await client.send(request)
+        let response = try await send(request)
         if response.status == 200 { return response.body.map { .bytes($0) } ?? .tooLarge }
         let error = AWSError(response)
         if response.status == 404, error.code != "NoSuchBucket" { return .missing }
-        guard error.isUnreadableObject || error.isDenial && takesDenialsForDamage else {
+        guard error.isUnreadableObject || error.isDenial else {
             throw client.refusal(request, response)
         }
         return .unreadable("cannot be read: \(error)")
+    }
+
+    /// Sends a GET. A denial that it returns concerns only that object: it came before and after a probe's success.
+    ///
+    /// - Throws: the denial, if the probe is denied too.
+    private func send(_ request: S3Client.Request) async throws -> HTTPExchange.Response {
+        let response = try await client.send(request)
+        guard let probeKey, AWSError(response).isDenial else { return response }
+        var probe = S3Client.Request(key: location.prefix + probeKey, query: request.query)
+        probe.query["versionId"] = nil
+        var probed = try await client.send(probe)
+        if AWSError(probed).code == "NoSuchKey" {
+            _ = try await create(probeKey, [0], lock: nil)
+            probed = try await client.send(probe)
+        }
+        guard probed.status == 200 || AWSError(probed).code == Self.noLock else {
+            throw client.refusal(request, response)
+        }
+        return try await client.send(request)
     }
 
     package func size(of key: String) async throws -> Int? {
@@ -172,12 +192,22 @@ package struct S3Store: ObjectStore {
         return false
     }
 
-    package func lock(of version: ObjectVersion) async throws -> ObjectLock? {
+    private func retention(of version: ObjectVersion) -> S3Client.Request {
         var request = S3Client.Request(key: location.prefix + version.key, query: ["retention": ""])
         request.query["versionId"] = version.id
-        let response = try await client.send(request)
+        return request
+    }
+
+    package func lock(of version: ObjectVersion) async throws -> ObjectLock? {
+        let request: S3Client.Request = retention(of: version)
+        return try lock(in: try await client.send(request), to: request)
+    }
+
+    private func lock(in response: HTTPExchange.Response, to request: S3Client.Request) throws
+        -> ObjectLock?
+    {
         let retention = response.xml
-        if retention?.text(of: "Code") == "NoSuchObjectLockConfiguration" { return nil }
+        if retention?.text(of: "Code") == Self.noLock { return nil }
         guard response.status == 200 else { throw client.refusal(request, response) }
         guard
             let mode = retention?.text(of: "Mode").flatMap({
@@ -195,9 +225,8 @@ package struct S3Store: ObjectStore {
             ("<Retention xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Mode>\(lock.mode.rawValue.uppercased())</Mode>"
                 + "<RetainUntilDate>\(lock.until.adding(seconds: 1).wholeSeconds)</RetainUntilDate></Retention>")
                 .utf8)
-        var request = S3Client.Request(
-            method: .PUT, key: location.prefix + version.key, query: ["retention": ""], body: body)
-        request.query["versionId"] = version.id
+        var request: S3Client.Request = retention(of: version)
+        (request.method, request.body) = (.PUT, body)
         request.headers["x-amz-checksum-sha256"] = Data(try Crypto.sha256(body))
             .base64EncodedString()
         // AWS takes either checksum, and MinIO only this one.
@@ -207,12 +236,18 @@ package struct S3Store: ObjectStore {
         if response.status == 404, AWSError(response).code != "NoSuchBucket" { return false }
         // A longer lock and a missing permission both give AccessDenied.
         let present: ObjectLock?
-        do { present = try await self.lock(of: version) } catch let error as ObjectStoreError {
+        do {
+            let found = try await send(retention(of: version))
+            if AWSError(found).isDenial { return false }
+            present = try self.lock(in: found, to: retention(of: version))
+        } catch let error as ObjectStoreError {
             throw ObjectStoreError(
                 "\(client.refusal(request, response)); reading the lock, which needs s3:GetObjectRetention, failed too: \(error)"
             )
         }
         guard let present, present.until >= lock.until || present.mode != lock.mode else {
+            // Storing another locked copy takes the same permission, so a role without it fails there.
+            if AWSError(response).isDenial { return false }
             throw client.refusal(request, response)
         }
         return present.until >= lock.until && [lock.mode, .compliance].contains(present.mode)
@@ -225,7 +260,7 @@ package struct S3Store: ObjectStore {
         let response = try await client.send(request)
         if response.status == 200 { return response.xml?.text(of: "Status") == "ON" }
         switch response.xml?.text(of: "Code") {
-        case "NoSuchObjectLockConfiguration": return false
+        case Self.noLock: return false
         case "AccessDenied", "NotImplemented": return nil
         default: throw client.refusal(request, response)
         }

@@ -8,6 +8,7 @@ import socket
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -16,7 +17,7 @@ from Harness.checks import check
 from Harness.cluster import log
 from lib import documents, fhir, processes, s3
 from lib.backups import endpoints, now, wait_archived
-from lib.cluster import HOST
+from lib.cluster import HOST, http_get
 from lib.spinectl import Spinectl
 from Recovery.support import BUCKET, client, records, versions
 
@@ -43,6 +44,8 @@ class Proxy(ThreadingHTTPServer):
         self.unreadable, self.slow_writes = {}, 0
         # The ids of further versions that are archived, also in listings.
         self.archived = set()
+        # Every request for the content or the lock of an existing object is denied if its path has one of these.
+        self.denied = set()
         # A function that each request passes through first. It returns true if the request is to be dropped.
         self.hold = lambda _: False
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -70,6 +73,8 @@ class Forwarder(BaseHTTPRequestHandler):
             return None
         if self.command == proxy.trigger and "/packs/" in self.path:
             proxy.trigger, proxy.until = None, time.monotonic() + OUTAGE_SECONDS
+        if any(each in self.path.partition("?")[0] for each in proxy.denied) and not self.headers["If-None-Match"]:
+            return self.respond(403, OTHER_KEY[1] * (self.command != "HEAD"))
         if self.command in ("PUT", "POST"):
             proxy.writes.append((self.command, self.path, self.headers["If-None-Match"]))
         is_slow = self.command == "PUT" and proxy.slow_writes > 0
@@ -176,27 +181,36 @@ def test_an_unreadable_version_is_only_damage(site, server, proxy):
         assert "InvalidObjectState" in site.ctl.fails(*enable, url)
 
 
-def test_an_archived_document_is_only_damage(site, server, proxy):
-    server.create_bucket("letters", locks=False)
-    role = server.role("documents", "letters", "live")
+@pytest.mark.parametrize(("bucket", "refusal", "cause"), [("letters", ARCHIVED, "DEEP_ARCHIVE"), ("scans", OTHER_KEY, "kms:Decrypt")],
+                         ids=["archived", "denied"])
+def test_a_refused_document_is_only_damage(site, server, proxy, bucket, refusal, cause):
+    server.create_bucket(bucket, locks=False)
+    role = server.role("documents", bucket, "live")
     cluster, library = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())]), documents.Library()
-    cluster.ok("settings", "set", "document-bucket", f"s3://letters/live?endpoint={proxy.endpoint}")
+    cluster.ok("settings", "set", "document-bucket", f"s3://{bucket}/live?endpoint={proxy.endpoint}")
     base, repository = fhir.Server(cluster.nodes[0].fhir), site.path("repository")
     with check("an upload outlasts four SlowDowns"):
         library.put(base, "Binary/other", documents.SMALL)
-        before, proxy.slow_writes = set(documents.parts(server, "letters", "live/")), 4
+        before, proxy.slow_writes = set(documents.parts(server, bucket, "live/")), 4
         library.put(base, "Binary/cold", documents.SMALL)
         assert proxy.slow_writes == 0
-    (part,) = set(documents.parts(server, "letters", "live/")) - before
-    proxy.unreadable[server.client().head_object(Bucket="letters", Key=part)["ETag"]] = ARCHIVED
+    (part,) = set(documents.parts(server, bucket, "live/")) - before
+    proxy.unreadable[server.client().head_object(Bucket=bucket, Key=part)["ETag"]] = refusal
     with check("both kinds of check name it"):
         for depth in ([], ["--quick"]):
             (damaged,) = json.loads(cluster.run("documents", "check", *depth, "--output", "json", code=1).stdout)["damaged"]
-            assert damaged["resource"] == "Binary/cold" and "DEEP_ARCHIVE" in damaged["problem"]
+            assert damaged["resource"] == "Binary/cold" and cause in damaged["problem"]
+        assert "fhir/Binary/cold" in cluster.run("doctor").stdout
+        assert b"\nspine_documents_damaged 1\n" in http_get(f"{cluster.nodes[0].client}/metrics", 30)
+        assert base.get("Binary/cold").status == 500
     with check("a recovery point goes on without it"):
         cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
         wait_archived(site.ctl, cluster)
         assert "lacks 1 document" in site.ctl.fails("backup", "verify", repository, *site.identity)
+    with check("a role that may read nothing is an outage"):
+        proxy.denied = {f"/{bucket}/live/"}
+        assert base.get("Binary/other").status == 503
+        cluster.refuses("documents", "check", saying="could not check its documents")
 
 
 def make_library(site, server, proxy, name):
@@ -245,6 +259,109 @@ def test_members_lengthen_the_locks_of_documents_and_replace_an_archived_copy(si
         team.ok("backup", "restore", url, *site.identity, "--latest", "--trusted-before", trusted, "--data-dir", site.path("data"),
                 "--document-bucket", server.url("shared", "new"))
         assert stored(server, "shared", "new/") == stored(server, "shared", "live/")
+
+
+@pytest.mark.full
+def test_a_denied_object_of_the_repository_stops_no_backup(site, server, proxy):
+    (cluster, url), library = make_library(site, server, proxy, "denied"), documents.Library()
+    admin, direct = Spinectl(site.binaries, server.administrator), server.url(BUCKET, "denied")
+
+    def status():
+        return cluster.json("backup", "status")
+
+    def await_point(moment):
+        processes.wait_until("the point", lambda: status().get("last_point_time", "") > moment, 120, 0.3)
+        wait_archived(site.ctl, cluster)
+
+    def expect_restore(source):
+        bucket = f"new-{site.path('bucket').name}"
+        admin.ok("backup", "restore", source, *site.identity, "--latest", "--data-dir", site.path("data"),
+                 "--document-bucket", server.url("denied", bucket))
+        assert stored(server, "denied", bucket) == stored(server, "denied", "live/")
+
+    library.put(fhir.Server(cluster.nodes[0].fhir), "Binary/a", 2_000)
+    cluster.ok("backup", "enable", "--repository", url, "--recipient", site.recipient, "--archive-interval", "1s")
+    wait_archived(site.ctl, cluster)
+    with check("a denied copy is replaced"):
+        (copy,) = versions(server, "denied/documents/")
+        proxy.denied, moment = {copy["Key"]}, now()
+        cluster.ok("backup", "now")
+        await_point(moment)
+        assert len(versions(server, "denied/documents/")) == 2
+        expect_restore(url)
+    with check("a denied end of the chain starts a new point, and is no fork to those who can read it"):
+        cluster.kill()
+        last = max(each["Key"] for each in versions(server, "denied/manifests/"))
+        proxy.denied, moment = {copy["Key"], last}, now()
+        cluster.serve()
+        await_point(moment)
+        assert last.removeprefix("denied/") in log(cluster.nodes[0])
+        library.put(fhir.Server(cluster.nodes[0].fhir), "Binary/b", 2_000)
+        wait_archived(site.ctl, cluster)
+        for source in (url, direct):
+            expect_restore(source)
+            assert "fork" not in admin.fails("backup", "verify", source)
+    with check("a role that may read nothing raises the alarm, and breaks nothing"):
+        point, proxy.denied = status()["last_point"], {f"/{BUCKET}/denied/"}
+        processes.wait_until("the alarm", lambda: "AccessDenied" in status().get("alarm", ""), 120, 0.3)
+        proxy.denied = set()
+        wait_archived(site.ctl, cluster)
+        assert status()["last_point"] == point
+
+
+@pytest.mark.full
+def test_a_check_takes_a_share_and_continues_after_a_restart(site, server, proxy):
+    """Two seconds allow a check of 1,000 parts, and a page has 2,000 documents."""
+    total, page = 2_200, 2_000
+    server.create_bucket("large", locks=False)
+    cluster = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in server.administrator.items())],
+                           flags=["--corrupt-check-time", "2s", "--scrub-bytes-per-second", "0"])
+    cluster.ok("settings", "set", "document-threshold", "1KiB")
+    cluster.ok("settings", "set", "document-bucket", f"s3://large/live?endpoint={proxy.endpoint}")
+    base = fhir.Server(cluster.nodes[0].fhir)
+    for first in range(0, total, 20):
+        letter = {"resourceType": "DocumentReference", "status": "current", "content": [
+            {"attachment": documents.resource("DocumentReference/l", documents.content(str(number), 1_100))["content"][0]["attachment"]}
+            for number in range(first, first + 20)]}
+        assert base.post("DocumentReference", letter, Prefer="return=minimal").status == 201
+    cluster.ok("documents", "check", "--quick")
+    turns, restarted = [], threading.Event()
+
+    def note(request):
+        """Each check starts by placing its mark."""
+        if request.command == "PUT" and "/marks/cluster-" in request.path:
+            turns.append([])
+        elif request.command == "HEAD" and turns:
+            turns[-1].append(request.path)
+
+    with check("four scheduled checks compare every size once"):
+        proxy.hold = note
+        processes.wait_until("five checks", lambda: len(turns) > 4, 120, 0.3)
+        seen = [path for turn in turns[:4] for path in turn]
+        assert len(seen) == len(set(seen)) == total and max(map(len, turns[:4])) < total / 3
+    with check("a requested check continues after its first page"):
+        def hold(request):
+            note(request)
+            if restarted.is_set() or request.command != "HEAD":
+                return False
+            if len(turns[-1]) == page:
+                # The progress is saved once in each interval.
+                time.sleep(2)
+            return len(turns[-1]) > page and restarted.wait()
+
+        proxy.hold = hold
+        with ThreadPoolExecutor() as pool:
+            pool.submit(cluster.run, "documents", "check", "--quick")
+            try:
+                processes.wait_until("the second page", lambda: len(turns[-1]) > page, 120, 0.3)
+                cluster.kill()
+            finally:
+                interrupted = len(turns)
+                restarted.set()
+            cluster.serve()
+        processes.wait_until("the end of that check", lambda: len(turns) > interrupted + 1, 120, 0.3)
+        assert len(turns[interrupted]) == total - page
+        assert f"\nspine_documents_stored {total}\n".encode() in http_get(f"{cluster.nodes[0].client}/metrics", 30)
 
 
 def stored(server, bucket, prefix):

@@ -190,6 +190,7 @@ package struct DocumentCopies: Sendable {
     ///
     /// - Parameter source: called only if there is no copy to reuse. Its errors are passed on.
     /// - Returns: whether it has stored one.
+    /// - Throws: `BackupProblem` if a damaged copy's replacement cannot be read either.
     package func keep(
         _ object: DocumentObject, lock: ObjectLock?, readsContent: Bool, from source: Source
     ) async throws -> Bool {
@@ -209,6 +210,7 @@ package struct DocumentCopies: Sendable {
                     part += 1
                 }
                 try await write(last, of: object, part: part, in: copy, lock)
+                if all.count > interrupted.count { _ = try await find(object, readsContent: true) }
                 return true
             } catch is Occupied {}
         }

@@ -125,7 +125,7 @@ package struct DocumentPacker: Sendable {
                     }
                 }
                 return isNew ? object.bytes : 0
-            } catch is DocumentDamage {
+            } catch  where error is DocumentDamage || error is BackupProblem {
                 return nil
             }
         }

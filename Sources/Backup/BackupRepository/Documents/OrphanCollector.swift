@@ -9,16 +9,20 @@ import Primitives
 package struct OrphanCollector: Sendable {
     /// Further orphans wait for a later check.
     private static let rememberedMax = 500_000
+    /// Of the documents in one survey. It bounds the listing, and the filter's false members to about 2%.
+    private static let surveyedMax: UInt64 = 16_000_000
 
     /// What the versions of all FHIR bases need.
     package struct Survey: Sendable {
         let began: ContinuousClock.Instant
+        /// It covers only the ids that start with one of these bytes.
+        var share: ClosedRange<UInt8> = 0...255
         /// A false member only keeps an orphan.
-        package var ids = BloomFilter()
+        private(set) var ids = BloomFilter()
         /// False if a group was being filled, or the groups changed meanwhile.
         package var isComplete = true
 
-        package init(began: ContinuousClock.Instant) { self.began = began }
+        package mutating func insert(_ id: Bytes) { if share.contains(id[0]) { ids.insert(id) } }
     }
 
     package struct Outcome: Hashable, Sendable {
@@ -33,7 +37,19 @@ package struct OrphanCollector: Sendable {
     /// When the mark of each interrupted deletion was first listed. It may be a former leader's that has yet to stop.
     private var interrupted: [DocumentBucket.Mark: ContinuousClock.Instant] = [:]
 
+    /// The first byte of some ids in the share that is in turn.
+    private var cursor = UInt8.random(in: 0...255)
+
     package init(grace: Duration) { self.grace = grace }
+
+    /// Each share of the ids keeps its turn until it has no orphans, or some have been deleted.
+    ///
+    /// - Parameter documents: about how many there are in all.
+    package func beginSurvey(documents: UInt64, at now: ContinuousClock.Instant = .now) -> Survey {
+        var mask: UInt8 = 255
+        while mask > 0, documents / 256 * (UInt64(mask) + 1) > Self.surveyedMax { mask >>= 1 }
+        return Survey(began: now, share: cursor & ~mask...cursor | mask)
+    }
 
     /// - Parameter own: this cluster's mark.
     package mutating func collect(
@@ -58,7 +74,7 @@ package struct OrphanCollector: Sendable {
         }
         guard others.isEmpty, survey.isComplete else { return outcome }
         var found: [Bytes: ContinuousClock.Instant] = [:]
-        try await bucket.forEachID { id in
+        try await bucket.forEachID(startingWith: survey.share) { id in
             if !survey.ids.mayContain(id) { found[id] = earlier[id] ?? now() }
             return found.count < Self.rememberedMax
         }
@@ -77,6 +93,7 @@ package struct OrphanCollector: Sendable {
             guard outcome.deleted == due.count else { return outcome }
         }
         (orphans, outcome.waiting) = (found, found.count)
+        if found.isEmpty || !due.isEmpty { cursor = survey.share.upperBound &+ 1 }
         return outcome
     }
 }

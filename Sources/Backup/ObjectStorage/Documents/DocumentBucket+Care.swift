@@ -106,12 +106,15 @@ extension DocumentBucket {
     }
 
     /// Passes the id of each object that has any part, in order, until `body` returns false.
-    package func forEachID(while body: (Bytes) async throws -> Bool) async throws {
+    package func forEachID(
+        startingWith first: ClosedRange<UInt8> = 0...255, while body: (Bytes) async throws -> Bool
+    ) async throws {
         var last: Bytes = []
         try await store.list(
-            prefix: "\(folder)/", after: nil,
+            prefix: "\(folder)/", after: "\(folder)/\(Hex.encode([first.lowerBound]))",
             while: { (versions: [ObjectVersion]) -> Bool in
                 guard let id = part(at: versions[0].key)?.id, id != last else { return true }
+                guard first.contains(id[0]) else { return false }
                 last = id
                 return try await body(id)
             })

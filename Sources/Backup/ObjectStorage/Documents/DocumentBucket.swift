@@ -37,7 +37,9 @@ package struct DocumentBucket: Sendable {
     ///
     /// - Parameters: the settings `document-bucket` and `document-folder`.
     package init(url: String, folder: String) throws(ObjectStoreError) {
-        self.init(store: try S3Store(Self.location(url)), folder: folder)
+        self.init(
+            store: try S3Store(Self.location(url), probeKey: "\(folder)/marks/probe"),
+            folder: folder)
     }
 
     package static func location(_ url: String) throws(ObjectStoreError) -> S3Location {

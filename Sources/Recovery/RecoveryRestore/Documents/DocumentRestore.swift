@@ -21,7 +21,7 @@ package struct DocumentRestore {
         var problem: BackupProblem?
     }
 
-    private let chain: Chain
+    package let chain: Chain
     private let identities: [AgeIdentity]
     private let bucket: DocumentBucket
     private let workspace: Workspace

@@ -47,6 +47,11 @@ extension SpineClient {
             try await askOfDocuments(MethodPath.Backup.checkDocuments, request))
     }
 
+    /// Of the last check.
+    package func documentReport() async throws -> Spine_V1_DocumentReport {
+        try await askOfDocuments(MethodPath.Backup.getDocumentReport, Spine_V1_BackupRequest())
+    }
+
     /// Declares that no other cluster uses the folder, and waits for the next report.
     package func adoptDocuments() async throws -> Spine_V1_DocumentReport {
         try await awaitCheck(
@@ -62,8 +67,7 @@ extension SpineClient {
             polls += 1
             try await Task.sleep(for: backoff.pause(afterFailures: polls))
         }
-        let report: Spine_V1_DocumentReport = try await askOfDocuments(
-            MethodPath.Backup.getDocumentReport, Spine_V1_BackupRequest())
+        let report: Spine_V1_DocumentReport = try await documentReport()
         guard report.failure.isEmpty else {
             throw BackupProblem(
                 .refused, "the cluster could not check its documents: \(report.failure)")

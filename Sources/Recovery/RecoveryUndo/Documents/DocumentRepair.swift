@@ -28,13 +28,24 @@ package struct DocumentRepair {
         repaired: Int, report: Spine_V1_DocumentReport
     )? {
         guard let location = try await location() else { return nil }
-        var report: Spine_V1_DocumentReport = try await check(readingAll: readingAll)
+        func open() async throws -> DocumentRestore {
+            DocumentRestore(
+                from: try await backups.chain(for: nil), identities: backups.identities,
+                into: try location.open(workspace), workspace: workspace)
+        }
+        // A check of a large bucket takes days, for which known damage must not wait.
+        var report = try await cluster.run(keyspace: "default") { try await $0.documentReport() }
+        var early = 0
+        if !report.damaged.isEmpty {
+            var restore: DocumentRestore = try await open()
+            _ = try await restore.copy(Self.damaged(in: report))
+            early = restore.copied
+        }
+        report = try await check(readingAll: readingAll)
         let found: Int = report.damagedCount
-        guard found > 0 else { return (0, report) }
-        let chain: Chain = try await backups.chain(for: nil)
-        var restore = DocumentRestore(
-            from: chain, identities: backups.identities, into: try location.open(workspace),
-            workspace: workspace)
+        guard found > 0 else { return (early, report) }
+        var restore: DocumentRestore = try await open()
+        let chain: Chain = restore.chain
         if report.damagedCount > report.damaged.count,
             let point = chain.entries.last(where: { $0.kind == .point && $0.base == nil })
         {
@@ -45,17 +56,21 @@ package struct DocumentRepair {
             report = try await check(readingAll: false)
         }
         while report.damagedCount > 0 {
-            let uses: [DocumentUse] = report.damaged.compactMap { damaged in
-                DocumentObject(termValue: Bytes(damaged.object)).map {
-                    DocumentUse($0, key: Bytes(damaged.resource.utf8))
-                }
-            }
+            let uses: [DocumentUse] = Self.damaged(in: report)
             _ = try await restore.copy(uses)
             let before: Int = report.damagedCount
             report = try await check(readingAll: false)
             if report.damagedCount >= before || before == uses.count { break }
         }
-        return (max(0, found - report.damagedCount), report)
+        return (early + max(0, found - report.damagedCount), report)
+    }
+
+    private static func damaged(in report: Spine_V1_DocumentReport) -> [DocumentUse] {
+        report.damaged.compactMap { damaged in
+            DocumentObject(termValue: Bytes(damaged.object)).map {
+                DocumentUse($0, key: Bytes(damaged.resource.utf8))
+            }
+        }
     }
 
     /// Before a replay or a revert writes versions that need these documents.

@@ -201,6 +201,7 @@ struct Archiver {
 
     private mutating func findDamage() async throws -> String? {
         guard let point = progress.point, !progress.isBroken else { return nil }
+        if let tail = chain.unreadableTail { return "\(tail.problem)" }
         let (damage, fork) = try await monitor.checkManifests(
             of: chain,
             from: ChainMonitor.Point(
@@ -219,7 +220,7 @@ struct Archiver {
             progress.fork.map {
                 "the chain forks at \(ChainManifest.key($0.later)), so restores need --trusted-before"
             }
-            ?? chain.invalidAfterHead.map {
+            ?? (chain.unreadableTail == nil ? chain.invalidAfterHead : nil).map {
                 "\(ChainManifest.key($0)) is not a valid manifest, so a restore with --latest fails"
             }
         let found = cause.map {

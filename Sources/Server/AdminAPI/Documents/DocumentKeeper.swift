@@ -26,6 +26,8 @@ package final class DocumentKeeper: Sendable {
     }
 
     private static let retryInterval: Duration = .seconds(60)
+    /// A new leader repeats at most so much of a check, and one page.
+    private static let saveInterval: Duration = .seconds(300)
 
     private let archive: ArchiveClient
     private let schedule: Schedule
@@ -122,8 +124,9 @@ package final class DocumentKeeper: Sendable {
         var (report, writes) = (records.report, [Operation]())
         do {
             report = try await TaskScope.run { try await pass(records) }
-            writes = records.suspects.map {
-                .deleteRange(DeleteRangeRequest(range: .key(DocumentRecords.key(ofSuspect: $0))))
+            writes = (records.suspects.map(DocumentRecords.key) + [DocumentRecords.progressKey]).map
+            {
+                .deleteRange(DeleteRangeRequest(range: .key($0)))
             }
             log(report)
         } catch {
@@ -152,15 +155,29 @@ package final class DocumentKeeper: Sendable {
         try await bucket.place(own)
         let last: Spine_V1_DocumentReport = records.report
         let isScheduled: Bool = records.requested <= last.request && records.suspects.isEmpty
-        var (report, survey) = try await DocumentCheck(
-            archive: archive, bucket: bucket,
-            readsContent: contentToRead(records, isScheduled: isScheduled),
-            bytesPerSecond: isScheduled && schedule.bytesPerSecond > 0
-                ? schedule.bytesPerSecond : nil
-        ).run()
-        (report.turn, report.checkedUs) = (
-            last.turn + (isScheduled ? 1 : 0), store.now.microseconds
-        )
+        var survey: OrphanCollector.Survey = collector.withLock {
+            $0.beginSurvey(documents: last.documents)
+        }
+        let check = DocumentCheck(
+            archive: archive, bucket: bucket, depth: depth(records, isScheduled: isScheduled),
+            isPaced: records.requested <= last.request, bytesPerSecond: schedule.bytesPerSecond)
+        var progress: DocumentProgress = try await records.progress(in: store)
+        var (report, saved) = (Spine_V1_DocumentReport(), ContinuousClock.now)
+        do {
+            report = try await check.run(&progress, &survey) {
+                guard .now - saved >= min(schedule.interval, Self.saveInterval) else { return }
+                try await DocumentRecords.save($0, store)
+                saved = .now
+            }
+        } catch  where !Task.isCancelled && !progress.groups.isEmpty {
+            try await DocumentRecords.save(progress, store)
+            throw error
+        }
+        report.turn = last.turn + (isScheduled ? 1 : 0)
+        // A check of only the suspects does not put off the scheduled one.
+        report.checkedUs =
+            isScheduled || records.requested > last.request
+            ? store.now.microseconds : last.checkedUs
         var orphans: OrphanCollector = collector.withLock {
             exchange(&$0, with: OrphanCollector(grace: schedule.grace))
         }
@@ -176,25 +193,37 @@ package final class DocumentKeeper: Sendable {
         return report
     }
 
-    private func contentToRead(_ records: DocumentRecords, isScheduled: Bool)
-        -> @Sendable (Bytes) -> Bool
+    private func depth(_ records: DocumentRecords, isScheduled: Bool)
+        -> @Sendable (Bytes) -> DocumentCheck.Depth
     {
         let last: Spine_V1_DocumentReport = records.report
         // Damage that is not listed would otherwise be forgotten.
         if records.requestedInFull > last.request || last.damagedCount > last.damaged.count {
-            return { _ in true }
+            return { _ in .content }
         }
         let known = Set<Bytes>(
             records.suspects
                 + last.damaged.compactMap { DocumentObject(termValue: Bytes($0.object))?.id })
-        guard isScheduled, schedule.bytesPerSecond > 0 else { return { known.contains($0) } }
-        // As many bytes as half an interval allows. A power of two keeps the turns in step while the total changes.
-        let budget = Double(schedule.bytesPerSecond) * (schedule.interval / .seconds(2))
-        var shares: UInt64 = 1
-        while shares < 1 << 16, Double(shares) * budget < Double(last.bytes) { shares *= 2 }
-        return { [shares] id in
-            known.contains(id)
-                || (UInt64(id[0]) << 8 | UInt64(id[1])) % shares == last.turn % shares
+        guard isScheduled else {
+            let others: DocumentCheck.Depth = records.requested > last.request ? .size : .none
+            return { known.contains($0) ? .content : others }
+        }
+        // As much as half an interval allows. A power of two keeps the turns in step while the total changes.
+        func shares(of total: UInt64, perSecond: Int) -> UInt64 {
+            let budget = Double(perSecond) * (schedule.interval / .seconds(2))
+            var shares: UInt64 = 1
+            while shares < 1 << 16, Double(shares) * budget < Double(total) { shares *= 2 }
+            return shares
+        }
+        let parts: UInt64 = last.documents + last.bytes / UInt64(DocumentObject.partBytes)
+        let sizes: UInt64 = shares(of: parts, perSecond: DocumentCheck.partsPerSecond)
+        let contents: UInt64? =
+            schedule.bytesPerSecond > 0
+            ? max(sizes, shares(of: last.bytes, perSecond: schedule.bytesPerSecond)) : nil
+        return { id in
+            let number: UInt64 = (UInt64(id[0]) << 8 | UInt64(id[1])) &- last.turn
+            if known.contains(id) || contents.map(number.isMultiple) == true { return .content }
+            return number.isMultiple(of: sizes) ? .size : .none
         }
     }
 

@@ -1,4 +1,5 @@
 import AccessControl
+import Cryptography
 import ObjectStorage
 import Primitives
 import RecordModel
@@ -11,6 +12,7 @@ import WireProtocol
 struct DocumentRecords: Sendable {
     static let reportKey = Bytes("documents/report".utf8)
     static let tokenKey = Bytes("documents/token".utf8)
+    static let progressKey = Bytes("documents/progress".utf8)
     private static let suspectPrefix = Bytes("documents/suspect/".utf8)
     private static let suspectsMax = 1_000
     /// Before level 6, a full point's manifest lists the packs of all documents. So many leave a quarter of it for rows.
@@ -68,6 +70,22 @@ struct DocumentRecords: Sendable {
             }
             return records
         }
+    }
+
+    /// Of the check that these records ask for. It is empty unless an earlier attempt has saved some.
+    func progress(in store: any Store) async throws -> DocumentProgress {
+        let plan: String = "\(url) \(requested) \(requested > report.request) \(report.checkedUs)"
+        let stored: Bytes = try await store.reading(.linearizable, .system) {
+            try $0.record(Self.progressKey)?.value ?? []
+        }
+        return try DocumentProgress(
+            plan: try Crypto.sha256(Bytes(plan.utf8) + suspects.joined()), continuing: stored)
+    }
+
+    static func save(_ progress: DocumentProgress, _ store: any Store) async throws {
+        guard store.clusterLevel >= .six else { return }
+        let put = PutRequest(key: progressKey, value: try progress.encoded)
+        _ = try await store.write(TxnRequest(success: [.put(put)]), .system)
     }
 
     /// Has these objects read by a check, which starts once any running one has ended.
