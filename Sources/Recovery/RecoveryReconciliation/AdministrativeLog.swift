@@ -82,6 +82,11 @@ package final class AdministrativeLog {
         return found
     }
 
+    /// Whether an excluded actor made the last keyspace with this name.
+    package func isForged(keyspace name: String) -> Bool {
+        latest[.created(keyspace: name)].map(isExcluded) == true
+    }
+
     /// Whether an honest administrator has changed the user's password by then, which ends a theft.
     func isRenewed(_ user: String, after clean: UTCTime, by time: UTCTime) -> Bool {
         let last = passwords[user]?.filter { $0.request.time < time }.max {

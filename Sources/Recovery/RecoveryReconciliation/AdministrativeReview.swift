@@ -41,7 +41,16 @@ struct AdministrativeReview {
             (clean[.original(keyspace: name)], end[.original(keyspace: name)]) = ("", "")
             end[.created(keyspace: name)] = nil
         }
+        for id in task.scope.newKeyspaces.compactMap({ KeyspaceID(name: $0) }) {
+            clean.add(.initial(of: id), of: id)
+        }
         recovered = isRevert ? end : clean
+        for name in task.scope.newKeyspaces { recovered[.created(keyspace: name)] = "" }
+        if let start = task.scope.backupsBegin {
+            notes.append(
+                "keyspaces, settings, users and roles were compared only from \(start) on, when the backups begin; review their earlier changes yourself"
+            )
+        }
         if let survey { take(survey) }
         try await comparePolicies(early, late)
     }
@@ -80,8 +89,9 @@ struct AdministrativeReview {
             }
             recovered[clean[original] == nil ? created : original] = ""
         }
-        // A restore may put the documents into another bucket.
-        let chosen: [ClusterSettings.Name] = isRevert ? [] : [.documentBucket, .documentFolder]
+        // A restored cluster may be at another site, with its own bucket and files.
+        let chosen: [ClusterSettings.Name] =
+            isRevert ? [] : [.documentBucket, .documentFolder, .epsRevocationLists]
         for case .setting(let name) in recovered.keys where !chosen.contains(name) {
             if let value = survey.settings?[name.rawValue] { recovered[.setting(name)] = value }
         }
@@ -207,6 +217,12 @@ struct AdministrativeReview {
             change.description += ", which \(isRevert ? "has been undone" : "a restore undoes")"
             if isExcluded || isRevert {
                 change.state = .settled
+            } else if case .created(let name) = fact {
+                change.remedy =
+                    "if it was honest, bring it back, with any excluded writes in it, with "
+                    + restoreCommand(
+                        name, at: task.scope.until,
+                        renamed: recovered[.original(keyspace: name)] != nil)
             } else {
                 change.remedy = "if it was honest, repeat it with \(fact.command(for: last))"
             }

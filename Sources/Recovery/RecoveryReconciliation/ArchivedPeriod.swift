@@ -87,7 +87,7 @@ struct ArchivedPeriod {
         let manifests: [Chain.Entry] = [late.point] + late.segments
         last = manifests.first { $0.complete >= scope.until } ?? manifests[manifests.count - 1]
 
-        if scope.clean < spans[0].start {
+        if scope.backupsBegin ?? scope.clean < spans[0].start {
             gaps.append(
                 Account.Gap(
                     from: scope.clean, to: spans[0].start,

@@ -25,6 +25,10 @@ package struct Reconciliation {
         package var recovered: UTCTime?
         /// The names of the keyspaces that the caller may not read. Their records are not compared.
         package var unreadable: [String] = []
+        /// The names of the later keyspaces that a restore creates again.
+        package var newKeyspaces: [String] = []
+        /// Set if a revert reads the time before this from the history in the first recovery point.
+        package var backupsBegin: UTCTime?
 
         package init(
             _ method: Method, clean: UTCTime, until: UTCTime,

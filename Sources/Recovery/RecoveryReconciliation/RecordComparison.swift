@@ -160,7 +160,9 @@ final class RecordComparison {
             try deletions.add(deletion, of: name)
         }
         let expected: Revision? = history.expected?.content?.modRevision
-        guard join.live != nil, subject.live?.revision != expected || subject.reason != nil
+        guard join.live != nil,
+            subject.live?.revision != expected || subject.reason != nil
+                || history.directory?.isMerged == true
         else {
             try report(suspect: subject.suspect, of: name)
             return try record(verdictIfEqual(history), of: history, history.lastExcluded)

@@ -35,12 +35,17 @@ struct RecordHistory {
     private(set) var hasSparedWrite: Bool = false
     private var isNewestExcluded: Bool = false
     private var run: Run?
+    private(set) var directory: DirectoryHistory?
 
-    init(_ name: RecordName) { self.name = name }
+    init(_ name: RecordName) { (self.name, directory) = (name, DirectoryHistory(name)) }
 
     var isChanged: Bool { hasHonestWrite || lastExcluded != nil }
 
-    func isExpected(_ version: RecordVersion?) -> Bool { isSame(version, expected) }
+    func isExpected(_ version: RecordVersion?) -> Bool {
+        guard let isAccepted = directory?.accepts(version) else { return isSame(version, expected) }
+        let isRecovery: Bool = version?.content != nil && version?.authorship.kind != .direct
+        return isAccepted && (isRecovery || isSame(version, expected))
+    }
 
     private func isSame(_ a: RecordVersion?, _ b: RecordVersion?) -> Bool {
         RecordContent.isSame(a, b, in: name.keyspace)
@@ -59,6 +64,16 @@ struct RecordHistory {
         _ version: RecordVersion, in group: KeyspaceID, isBase: Bool, _ task: Reconciliation
     ) -> Bool {
         let previous: RecordVersion? = newest?.version
+        let isExcluded: Bool = follow(version, after: previous, in: group, isBase: isBase, task)
+        directory?.take(version, after: previous, isExcluded: isExcluded)
+        if directory != nil { taint = nil }
+        return isExcluded
+    }
+
+    private mutating func follow(
+        _ version: RecordVersion, after previous: RecordVersion?, in group: KeyspaceID,
+        isBase: Bool, _ task: Reconciliation
+    ) -> Bool {
         newest = (version, group)
         guard !isBase else {
             (expected, existedWhenClean, isNewestExcluded) = (

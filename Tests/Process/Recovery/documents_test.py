@@ -484,3 +484,28 @@ def test_scheduled_checks_read_every_object_in_turn(site, minio):
     for part in parts:
         minio.client().put_object(Bucket=DOCUMENTS, Key=part, Body=bytes(documents.SMALL + 16))
     processes.wait_until("the findings", lambda: b"\nspine_documents_damaged 6\n" in http_get(metrics, 30), PATIENCE, pause=0.3)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_in_point", [True, False])
+def test_recover_fills_another_bucket_if_the_old_one_is_lost(site, minio, is_in_point):
+    source, lost = Source(site, minio), f"lost-{next(NUMBERS)}"
+    minio.create_bucket(lost, locks=False)
+    source.cluster.ok("settings", "set", "document-bucket", minio.url(lost, "live"))
+    if is_in_point:
+        source.put("Binary/restored")
+    source.back_up()
+    clean = moment()
+    source.put("Binary/replayed")
+    source.archived()
+    source.cluster.kill()
+    for each in minio.client().list_objects_v2(Bucket=lost)["Contents"]:
+        minio.client().delete_object(Bucket=lost, Key=each["Key"])
+    minio.client().delete_bucket(Bucket=lost)
+    target, directory = site.cluster(), site.path("incident")
+    plan = target.json("recover", "plan", directory, *source.trust, "--to-time", clean, "--new-repository", site.path("repository"))
+    run = ["recover", "run", directory, *site.identity, "--plan", plan["planSha256"]]
+    target.refuses(*run, saying="name another with --document-bucket")
+    assert target.ok(*run, "--document-bucket", elsewhere(minio)).split()[-1] == "recovered"
+    assert source.library.latest().wrong(at(target)) == []
+    target.refuses(*run, "--document-bucket", elsewhere(minio), saying="has ended with another bucket")

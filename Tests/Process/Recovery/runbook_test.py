@@ -138,6 +138,10 @@ def as_user(cluster, user):
     return Spinectl(cluster.binaries, cluster.ctl(user).environment, lambda: cluster.connection)
 
 
+def stored_setting(cluster, name):
+    return re.search(rf"(?m)^{name} +(\S+)", as_user(cluster, "root").ok("settings", "list").stdout)[1]
+
+
 @pytest.mark.parametrize("heading", ["Revert in place", pytest.param("Restore into a new cluster", marks=pytest.mark.full)])
 def test_the_runbook_works_as_printed_on_secured_clusters(site, heading):
     make_keys(site.folder)
@@ -159,7 +163,10 @@ def test_the_runbook_works_as_printed_on_secured_clusters(site, heading):
         cluster = up_secure(site)
         values = {"NEW": cluster.nodes[0].endpoint, "REPOSITORY": repository, "NEW_REPOSITORY": site.path("repository"),
                   "BREAK_IN": now(), "CONTEXT": "new"}
-    bash(site, site.folder, runbook(heading, "Afterwards", **values))
+    assert commands(heading, page=RUNBOOK).count("spinectl ") <= 4
+    lists = stored_setting(cluster, "eps-revocation-lists")
+    bash(site, site.folder, runbook(*(["Before an incident"] if heading == "Revert in place" else []), heading, "Afterwards", **values))
+    assert lists and stored_setting(cluster, "eps-revocation-lists") == lists, "the path belongs to the site"
     assert as_user(cluster, "recovery").json("get", "allergy/", "--prefix")["count"] == 22
     assert "<svg" in (site.folder / "incident/plan.html").read_text()
     assert "SECRET-KEY" not in (site.folder / "contexts.yaml").read_text()

@@ -33,8 +33,8 @@ extension ReconcileService {
                     )
                 } else if version.kind == .deletion {
                     response.referrers = try await db.referrers(of: version.key).map { Data($0) }
-                } else {
-                    response.duplicate = try await db.wouldDuplicate(step)
+                } else if let holders = try await db.obstacles(to: step) {
+                    (response.duplicate, response.referrers) = (true, holders.map { Data($0) })
                 }
                 return response
             }

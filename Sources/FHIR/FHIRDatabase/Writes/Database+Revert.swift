@@ -4,6 +4,7 @@ import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
+import Synchronization
 
 /// One step of `backup revert`: a resource, a receipt or a protection returns to an earlier version.
 package struct Reversion: Sendable {
@@ -118,8 +119,13 @@ extension Database {
         }
     }
 
-    package func wouldDuplicate(_ step: Reversion) async throws(FHIRFailure) -> Bool {
-        try await uniqueness(of: step) == nil
+    /// - Returns: the keys of the resources that have its unique value, or none for a cycle of merges; nil if it can be written.
+    package func obstacles(to step: Reversion) async throws(FHIRFailure) -> [Bytes]? {
+        let holders = Mutex<[Bytes]>([])
+        let checked: Uniqueness? = try await uniqueness(of: step) { key in
+            holders.withLock { $0.append(key) }
+        }
+        return checked == nil ? holders.withLock { $0 } : nil
     }
 
     /// The resources that refer to a key, or have it as an attachment.
@@ -171,9 +177,11 @@ extension Database {
     }
 
     /// nil for a duplicate, and for a merge that would close a cycle.
-    private func uniqueness(of step: Reversion) async throws(FHIRFailure) -> Uniqueness? {
+    private func uniqueness(of step: Reversion, noteHolder: (@Sendable (Bytes) -> Void)? = nil)
+        async throws(FHIRFailure) -> Uniqueness?
+    {
         guard try await !closesCycle(step) else { return nil }
-        let rule = UniquenessRule(db: unscreened, vacating: step.vacating)
+        let rule = UniquenessRule(db: unscreened, vacating: step.vacating, noteHolder: noteHolder)
         do { return try await rule.check(step.writes) } catch {
             guard error.code == .duplicate else { throw error }
             return nil

@@ -53,6 +53,8 @@ struct UniquenessRule: Sendable {
     var usesCopy = true
     /// As in `Reversion`.
     var vacating: [Bytes] = []
+    /// Receives the key of each stored resource that a duplicate concerns.
+    var noteHolder: (@Sendable (Bytes) -> Void)?
     let survey = UniqueSurvey()
 
     /// - Throws: `conflicting` for a duplicate.
@@ -182,6 +184,7 @@ struct UniquenessRule: Sendable {
                 return "entry \(writes.resources[number].entry ?? number)"
             case .stored(let key, _):
                 db.audit?.noteRead(key, nil)
+                noteHolder?(key)
                 // Only the author of a new parameter is known to see every resource: a facade applies its own rules.
                 guard case .stored = duplicate.second else { return "another \(type)" }
                 return String(decoding: key, as: UTF8.self)

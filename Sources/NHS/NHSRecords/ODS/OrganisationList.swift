@@ -68,6 +68,33 @@ package struct OrganisationList: Sendable {
         return records
     }
 
+    /// Those of `records`.
+    package var keys: [Bytes] { [kind.headKey] + (0..<Self.pageCount).map { key(page: $0) } }
+
+    /// The parts of a record that an import changes one by one: a page's rows by code, or a head's facts by name.
+    package static func entries(in value: Bytes?) -> [String: String] {
+        guard let value, let tree = try? JSONParser.parse(value) else { return [:] }
+        var entries: [String: String] = [:]
+        for name in ["completed", "dated", "lastCode"] { entries[name] = tree[name]?.string }
+        for row in (tree["rows"]?.string ?? "").utf8.split(separator: 0x0A) {
+            let code = String(decoding: row.prefix { $0 != 0x09 }, as: UTF8.self)
+            entries[code] = String(decoding: row, as: UTF8.self)
+        }
+        return entries
+    }
+
+    /// - Parameter entries: gives those of the record with a key.
+    package init(_ kind: Organisation.Kind, entries: (Bytes) -> [String: String]) {
+        self.kind = kind
+        let head: [String: String] = entries(kind.headKey)
+        (completed, dated, lastCode) = (head["completed"], head["dated"], head["lastCode"])
+        for key in keys.dropFirst() {
+            for (code, row) in entries(key) {
+                organisations[code] = Organisation(kind, stored: ArraySlice(row.utf8))
+            }
+        }
+    }
+
     /// By code. It is empty for any other record.
     package static func names(inPage value: Bytes) -> [String: String] {
         var names: [String: String] = [:]

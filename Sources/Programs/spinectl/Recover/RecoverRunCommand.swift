@@ -63,6 +63,12 @@ struct RecoverRunCommand: AsyncParsableCommand {
     var adminPasswordFile: String?
 
     @Option(
+        help: ArgumentHelp(
+            "For a restore: put the documents into this s3://BUCKET/PREFIX. (default: the cluster's, or else the backup's)",
+            valueName: "url"))
+    var documentBucket: String?
+
+    @Option(
         help: ArgumentHelp("Where temporary files go. (default: $TMPDIR or /tmp)", valueName: "dir")
     )
     var scratchDir: String?
@@ -112,6 +118,7 @@ struct RecoverRunCommand: AsyncParsableCommand {
         var recovery = RecoveryRun(
             report, in: directory, from: backups, on: connection, administrator: administrator)
         recovery.options = connection.arguments(identities: identity)
+        recovery.documentBucket = documentBucket
         try await recovery.finish()
         if !directory.has(.report) { try await sign(recovery.report, with: key) }
         let signed = try SignedDocument(

@@ -99,15 +99,21 @@ package final class ArchiveWalk {
 
     /// The walk of a revert, which has one leg: a revert needs each key's whole history in the period, so it cannot
     /// cross a gap. `KeyspaceRows` reads the source.
+    ///
+    /// - Parameter keyspace: the one to revert; nil for all.
     package static func open(
-        covering period: ClosedRange<UTCTime>, in chain: Chain, _ identities: [AgeIdentity],
+        covering period: ClosedRange<UTCTime>, of keyspace: KeyspaceID? = nil, in chain: Chain,
+        _ identities: [AgeIdentity],
         _ workspace: Workspace
     ) async throws -> (plan: RestorePlan, source: ChainSource) {
+        let first: Chain.Span? = try await chain.restoredSpan(after: period.lowerBound)
+        let from: UTCTime = first?.start.adding(microseconds: 1) ?? period.lowerBound
         let plan: RestorePlan = try await RestorePlan.avoidingDamage(in: chain) {
-            try RestorePlan(covering: period, in: $0)
+            try RestorePlan(covering: from...max(from, period.upperBound), in: $0)
         }
         let source: ChainSource = try await ChainSource(
             plan, in: chain, identities: identities, workspace: workspace)
+        if first != nil { try await source.requireHistory(since: period.lowerBound, of: keyspace) }
         return (plan, source)
     }
 

@@ -50,6 +50,22 @@ package final class LaterReader {
             walk, after: plan, in: chain, only: keyspaces, identities: identities)
     }
 
+    /// Unlike a restore, a revert may begin before a restored cluster's backups do: see `Chain.restoredSpan`.
+    package func transactions(
+        toRevertAfter time: UTCTime, in chain: Chain, only keyspaces: [KeyspaceID]? = nil,
+        through horizon: UTCTime? = nil
+    ) async throws -> LaterTransactions {
+        guard let first = try await chain.restoredSpan(after: time.adding(microseconds: 1)) else {
+            return try await transactions(after: time, in: chain, only: keyspaces, through: horizon)
+        }
+        var plan = RestorePlan(first, chain)
+        (plan.segments, plan.cutTime, plan.time) = ([], time, time)
+        // No earlier walk has the point's own versions, or may lend them to a later one.
+        last = nil
+        defer { last = nil }
+        return try await transactions(after: plan, in: chain, only: keyspaces, through: horizon)
+    }
+
     package func transactions(
         after time: UTCTime, in chain: Chain, only keyspaces: [KeyspaceID]? = nil,
         through horizon: UTCTime? = nil, warnsOfGaps: Bool = true

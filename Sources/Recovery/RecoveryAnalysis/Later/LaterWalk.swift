@@ -215,7 +215,9 @@ final class LaterWalk {
             where part.revisions.lowerBound < part.revisions.upperBound && isSelected(part) {
                 let isNew =
                     revisions[part.identity].map { part.revisions.upperBound > $0 } ?? isLate
-                let isCut = plan.cutTime != nil && !hasReadSpan && isLate && entry.kind == .segment
+                let isCut =
+                    plan.cutTime != nil && !hasReadSpan && isLate
+                    && (entry.kind == .segment || entry.sequence == plan.point.sequence)
                 if isNew || isCut || !hasReadSpan && trimmed.contains(part.keyspaceName) {
                     changed.insert(part.keyspaceName)
                 }

@@ -79,7 +79,16 @@ extension OnlineRestore {
         }
     }
 
-    func restore(_ settings: ClusterSettings) async throws {
+    func restore(_ archived: ClusterSettings) async throws {
+        var settings: ClusterSettings = archived
+        // The path is on this site's machines, and was tried when it was set.
+        let path: String = try await client.settingsInForce()[.epsRevocationLists]
+        if !path.isEmpty, path != settings[.epsRevocationLists] {
+            settings.values[.epsRevocationLists] = path
+            workspace.note(
+                "this cluster keeps its eps-revocation-lists, \(path); the backup has \(archived[.epsRevocationLists].debugDescription)"
+            )
+        }
         let response = try await client.restoreClusterSettings(settings.text)
         for name in ClusterSettings.Name.allCases where settings.values[name] != nil {
             let found = response.settings.first { $0.name == name.rawValue }

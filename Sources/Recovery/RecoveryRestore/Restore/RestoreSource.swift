@@ -33,6 +33,17 @@ package struct RestoredKeyspace: Sendable {
     /// Tells the shards of a deleted keyspace from those of a later one with its name.
     package var family: String { metadata.shardMap?.identity ?? id.whole.name }
 
+    /// The same group without rows, history, leases or a chosen retention.
+    package var emptied: RestoredKeyspace {
+        var empty = RestoredKeyspace(
+            id: id, point: RestoreCommand.Point(revision: .initial, compactRevision: .none),
+            metadata: KeyspaceMetadata(), rowCount: 0, digest: LogicalDigest(), replicas: replicas)
+        var map: ShardMap? = metadata.shardMap
+        for index in (map?.shards ?? []).indices { map?.shards[index].origins = [] }
+        empty.metadata.shardMap = map
+        return empty
+    }
+
     package static func id(named name: String, replicas: Int?) throws(BackupProblem) -> KeyspaceID {
         guard let id = KeyspaceID(nameOrShard: name), id != .system,
             replicas.map(Placement.replicaCounts.contains) ?? true, id.isPlaced == (replicas != nil)

@@ -44,7 +44,7 @@ final class RestoredDocuments {
     ) async throws -> any RestoreSource {
         var location: DocumentLocation? = source.settings?.documentLocation
         // The setting can be cleared once the bucket has lost its objects, which the backup still has.
-        guard try await location != nil ? true : needsAny(source) else {
+        guard try await location != nil || restore.needsBucket ? true : needsAny(source) else {
             guard restore.documentBucket == nil else {
                 throw BackupProblem(.refused, "the backup has no documents; omit --document-bucket")
             }
@@ -69,7 +69,7 @@ final class RestoredDocuments {
                 "the backup has documents, and its settings name no bucket; name one with --document-bucket or the cluster's setting; nothing was done"
             )
         }
-        if restore.member == nil, try await hasAny(of: source) {
+        if restore.member == nil, try await restore.needsBucket ? true : hasAny(of: source) {
             guard own != nil || restore.newKeyspace == nil else {
                 throw BackupProblem(
                     .refused,

@@ -32,7 +32,7 @@ package struct ImpactOperation {
         switch undoing {
         case .revert(let period, let exclusions):
             let (_, source) = try await ArchiveWalk.open(
-                covering: period, in: chain, identities, workspace)
+                covering: period, of: scope.keyspace, in: chain, identities, workspace)
             report.summary.unproved = LateWrites(through: period.upperBound, in: chain)?.finding
             try await report.add(
                 undoing: period, of: source, selection: scope, excluding: exclusions)

@@ -21,7 +21,9 @@ package struct LateWrites: CustomStringConvertible, Encodable, Sendable {
     /// nil if the archive has every write up to the period's end, or does not reach that end at all.
     init?(through periodEnd: UTCTime, in chain: Chain) {
         let reaching: [Chain.Span] = chain.spans.filter { $0.end >= periodEnd }
-        settled = reaching.filter { $0.start <= periodEnd }.compactMap(\.settled).max()
+        // A restored cluster's first point has the history of earlier periods too.
+        let latestStart: UTCTime = max(periodEnd, reaching.first?.start ?? periodEnd)
+        settled = reaching.filter { $0.start <= latestStart }.compactMap(\.settled).max()
         guard !reaching.isEmpty, settled.map({ $0 < periodEnd }) ?? true else { return nil }
     }
 

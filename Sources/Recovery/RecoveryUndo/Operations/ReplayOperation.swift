@@ -4,6 +4,9 @@ import RecordModel
 import RecoveryAnalysis
 import RecoveryReconciliation
 import RecoveryRepository
+import RecoveryRestore
+import SpineClient
+import WireProtocol
 
 /// Applies the archived writes that a restore or revert has undone, apart from the excluded ones.
 package struct ReplayOperation {
@@ -27,6 +30,8 @@ package struct ReplayOperation {
     package var reviewDirectory: String?
     /// nil unless other steps of the command read the later transactions too.
     var reader: LaterReader?
+    /// False after a plan's restore, which has created the later keyspaces that it approves of.
+    var createsKeyspaces = true
 
     package init(after: UTCTime, until: UTCTime?, excluding exclusions: Exclusions) {
         (self.after, self.until, self.exclusions) = (after, until, exclusions)
@@ -55,6 +60,10 @@ package struct ReplayOperation {
         }
         let report = ImpactReport(workspace: workspace)
         if !isDryRun {
+            if createsKeyspaces {
+                try await create(
+                    replay.keyspaces, after: later.origin.plan, chain, backups, cluster)
+            }
             let mark = try await DocumentRepair(from: backups, on: cluster).provide(
                 for: later, until: until, excluding: exclusions)
             defer { withExtendedLifetime(mark) {} }
@@ -72,5 +81,34 @@ package struct ReplayOperation {
         }
         if let reviewDirectory { try report.write(into: reviewDirectory) }
         return replay.summary
+    }
+
+    /// Creates those of the keyspaces that began after the restore point, and that the cluster lacks.
+    @inline(never) private func create(
+        _ keyspaces: [KeyspaceID], after plan: RestorePlan, _ chain: Chain, _ backups: BackupReader,
+        _ cluster: any ClusterAccess
+    ) async throws {
+        guard keyspaces.contains(where: \.isPlaced) else { return }
+        try await cluster.run(keyspace: "default") { client in
+            let open: [String] =
+                try await client.keyspaces()?.filter { !$0.deleting && !$0.restoring }.map(\.name)
+                ?? []
+            let groups: [RestoredKeyspace] = try await NewKeyspaces.groups(
+                after: plan, in: chain, identities: backups.identities, workspace: backups.workspace
+            ) { name in !open.contains(name) && keyspaces.contains { $0.name == name } }
+            for keyspace in Set(groups.map(\.id.whole)).sorted() {
+                let empty = try NewKeyspaces(
+                    groups.filter { $0.id.whole == keyspace }, besides: nil)
+                _ = try await OnlineRestore(
+                    try RenamedSource(empty, as: keyspace, replicas: 1),
+                    named: "\(backups.location)",
+                    client: client, discardsInterrupted: false, workspace: backups.workspace
+                ).run(timeout: .seconds(cluster.timeout))
+                guard keyspace.isFHIR else { continue }
+                backups.workspace.warn(
+                    "the Subscriptions of \(keyspace) deliver nothing until `spinectl backup release`"
+                )
+            }
+        }
     }
 }

@@ -70,6 +70,10 @@ package struct RestoreOperation {
     package var allowsOtherTimeZone = false
     /// The URL of the bucket to fill, in place of the backup's.
     package var documentBucket: String?
+    /// A replay of documents follows, so the bucket must work even if the backup has none.
+    var needsBucket = false
+    /// The names of later keyspaces to create too; see `NewKeyspaces`.
+    var newKeyspaces: [String] = []
 
     /// - Parameter name: of the backup, for messages.
     package init(to target: RestoreTarget, named name: String) {
@@ -197,15 +201,27 @@ package struct RestoreOperation {
                 share = try await shared.share(of: member, $0)
             }
         }
-        let source = try await ChainSource(
-            plan, in: chain, only: selection, share: share, identities: identities,
-            workspace: workspace)
+        let source: any RestoreSource = try await addingNewKeyspaces(
+            to: ChainSource(
+                plan, in: chain, only: selection, share: share, identities: identities,
+                workspace: workspace), plan, backups)
         let subjects: [String] = try await subjectsToLock(plan, backups)
         guard let holds else { return (source, plan.time, shared, subjects) }
         let held = try await SourceWithHolds(
             source, at: plan.time, holding: holds, groups: shared?.groups ?? [],
             workspace: workspace)
         return (held, plan.time, shared, subjects)
+    }
+
+    @inline(never) private func addingNewKeyspaces(
+        to source: ChainSource, _ plan: RestorePlan, _ backups: BackupReader
+    ) async throws -> any RestoreSource {
+        guard !newKeyspaces.isEmpty else { return source }
+        let groups: [RestoredKeyspace] = try await NewKeyspaces.groups(
+            after: plan, in: try await backups.chain(for: Chain.Period(from: plan.time, to: nil)),
+            identities: backups.identities, workspace: backups.workspace
+        ) { newKeyspaces.contains($0) }
+        return try NewKeyspaces(groups, besides: source)
     }
 
     @inline(never) private func subjectsToLock(

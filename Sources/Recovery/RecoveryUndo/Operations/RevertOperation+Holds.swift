@@ -53,7 +53,8 @@ extension RevertOperation {
             holding.areWanted(workspace)
         else { return 0 }
         let later = try await reader.transactions(
-            after: period.lowerBound.adding(microseconds: -1), in: chain, only: Array(bases),
+            toRevertAfter: period.lowerBound.adding(microseconds: -1), in: chain,
+            only: Array(bases),
             through: period.upperBound)
         // With --actor alone, every write that is undone is the attack's. The protecting ones still get a warning.
         let holdsNothing: Bool =

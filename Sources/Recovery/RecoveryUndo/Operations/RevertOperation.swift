@@ -47,6 +47,8 @@ package struct RevertOperation {
         package var review: Int
         /// nil if the archive has every write of the period.
         package var lateWrites: LateWrites?
+        /// Sentences on the first records that cannot be written; nil if there are none, or they were not looked for.
+        package var obstacles: [String]?
 
         package var written: Int { restored + deleted + amended }
         /// The sentences for a recovery's plan and report.
@@ -101,7 +103,7 @@ package struct RevertOperation {
                 in: chain, reader: reader, workspace: workspace)
         }
         let (archive, source) = try await ArchiveWalk.open(
-            covering: period, in: chain, identities, workspace)
+            covering: period, of: scope.keyspace, in: chain, identities, workspace)
         var result: Result = try await connection.run(keyspace: "default") { records in
             let cluster = try await cluster(records, source)
             let keyspaces = try await RevertedKeyspaces(
@@ -124,7 +126,7 @@ package struct RevertOperation {
         return result
     }
 
-    private static func display(_ key: Bytes) -> String {
+    static func display(_ key: Bytes) -> String {
         printableText(key) ?? "0x" + Hex.encode(key)
     }
 
@@ -242,7 +244,7 @@ package struct RevertOperation {
         func count(_ actions: RevertPlan.Action...) -> Int {
             actions.reduce(0) { $0 + plan.counts[$1, default: 0] }
         }
-        let result = Result(
+        var result = Result(
             dryRun: isDryRun, plan: plan.hash, restored: count(.restore), deleted: count(.delete),
             kept: count(
                 .keepChangedLater, .keepLeased, .keepExpunged, .keepDuplicate, .keepTransaction),
@@ -252,6 +254,11 @@ package struct RevertOperation {
             orphaned: orphaned, orphans: orphans, heldSubscriptions: subscriptions,
             partialTransactions: partial, directoryWarnings: imports.isEmpty ? nil : imports,
             duplicates: count(.keepDuplicate), review: count(.review))
+        // Before a revert, its own writes may still free the values.
+        if isDryRun ? mergedList != nil && result.written > 0 : result.duplicates > 0 {
+            result.obstacles = try await plan.obstacles()
+            for text in result.obstacles ?? [] where !isDryRun { workspace.warn(text) }
+        }
         if count(.keepTransaction) > 0 {
             workspace.warn(
                 "the revert leaves \(count(.keepTransaction).counting("record")), because others of the same transactions are kept or outside --prefix; `backup revert --allow-partial-transactions` undoes them too"

@@ -129,6 +129,15 @@ package struct ArchivePlanner {
             until: method == .restore ? max(timeline.to, lastWrite) : timeline.to,
             cluster: cluster, repository: repository, trust: chain.trust)
         plan.lastWrite = lastWrite
+        if let first = try await chain.restoredSpan(after: plan.clean.adding(microseconds: 1)) {
+            guard method == .revert else {
+                throw BackupProblem(
+                    .unreachable,
+                    "\(plan.clean) is unreachable, because these backups begin after a restore, at \(first.start); recover with a later --to-time, and then make a second plan, which reverts the earlier damage in place"
+                )
+            }
+            plan.backupsBegin = first.start
+        }
         if method == .revert {
             endAtLastSegment(&plan)
             if let provedThrough, provedThrough > plan.clean {
@@ -166,10 +175,34 @@ package struct ArchivePlanner {
                 )
             }
         }
-        let restored = try await RestorePlan(.time(plan.clean), in: chain, identities: identities)
+        let restored = try await RestorePlan(
+            .time(plan.backupsBegin ?? plan.clean), in: chain, identities: identities)
         try await plan.describe(restored, in: chain, identities: identities)
+        if method == .restore { try await addNewKeyspaces(to: &plan, after: restored) }
         try await warnOfUnlocked(in: &plan, restored)
         return (plan, exclusions.extended)
+    }
+
+    @inline(never) private func addNewKeyspaces(
+        to plan: inout RecoveryPlan, after restored: RestorePlan
+    )
+        async throws
+    {
+        let groups: [RestoredKeyspace]
+        do {
+            groups = try await NewKeyspaces.groups(
+                after: restored, in: chain, identities: identities, workspace: workspace
+            ) { _ in true }
+        } catch let problem as BackupProblem {
+            return plan.warnings.append("the later keyspaces are not created again: \(problem)")
+        }
+        guard !groups.isEmpty else { return }
+        let log = try await AdministrativeLog(
+            Reconciliation(plan, in: chain, identities: identities, workspace: workspace), nil)
+        let names: [String] = Set(groups.map(\.id.whole.name)).sorted().filter {
+            !log.isForged(keyspace: $0)
+        }
+        plan.newKeyspaces = names.isEmpty ? nil : names
     }
 
     @inline(never) private func warnOfUnlocked(in plan: inout RecoveryPlan, _ restored: RestorePlan)
@@ -185,7 +218,7 @@ package struct ArchivePlanner {
 
     /// A revert reads one span, and a new recovery point may reach further than the segments do.
     private func endAtLastSegment(_ plan: inout RecoveryPlan) {
-        let (spans, clean): ([Chain.Span], UTCTime) = (chain.spans, plan.clean)
+        let (spans, clean): ([Chain.Span], UTCTime) = (chain.spans, plan.backupsBegin ?? plan.clean)
         guard let segment = chain.entries.lastIndex(where: { $0.kind == .segment }),
             let covering = spans.filter({ $0.start <= clean }).max(by: { $0.end < $1.end }),
             covering.following.contains(segment), clean < covering.end, covering.end < plan.until
@@ -213,7 +246,7 @@ package struct ArchivePlanner {
         }
         var idle: [Exclusions] = rules.map { Exclusions([$0]) }
         if excludes, !rules.isEmpty {
-            try await reader.transactions(after: plan.clean, in: chain).forEach { write in
+            try await reader.transactions(toRevertAfter: plan.clean, in: chain).forEach { write in
                 idle.removeAll { $0.excludes(write) }
             }
         }
@@ -235,7 +268,7 @@ package struct ArchivePlanner {
     @inline(never) private func countLaterWrites(
         for plan: inout RecoveryPlan, matched: Set<Exclusions.Rule>
     ) async throws {
-        let later = try await reader.transactions(after: plan.clean, in: chain)
+        let later = try await reader.transactions(toRevertAfter: plan.clean, in: chain)
         let holds = try await LaterHolds(
             later, excluding: plan.unheld, until: plan.until, workspace: workspace)
         if let warning = holds.warning { plan.warnings.append(warning) }

@@ -37,7 +37,7 @@ extension RecoveryPlan {
         (restore.holding, restore.holdsUntil) = (HoldPolicy(excluding: unheld), until)
         // A run repeats a step that it has not recorded.
         restore.acceptsFinished = true
-        restore.resolvesExclusions = false
+        (restore.resolvesExclusions, restore.newKeyspaces) = (false, newKeyspaces ?? [])
         // The plan has recorded the operator's choice.
         restore.allowsUnencrypted = !needsEncryption
         // One excluded transaction does not show that its author's tokens are stolen.
@@ -75,6 +75,7 @@ extension RecoveryPlan {
     var replay: ReplayOperation {
         var replay = ReplayOperation(after: clean, until: until, excluding: Exclusions(exclusions))
         (replay.expectedHash, replay.resolvesExclusions) = (replayPlan, false)
+        replay.createsKeyspaces = false
         return replay
     }
 
@@ -109,6 +110,7 @@ extension Reconciliation {
                 plan.method, clean: plan.clean, until: plan.until, rules: plan.exclusions,
                 repository: plan.repository), in: chain, identities: identities,
             workspace: workspace)
+        (scope.newKeyspaces, scope.backupsBegin) = (plan.newKeyspaces ?? [], plan.backupsBegin)
         scope.options =
             plan.signers.flatMap { ["--signer", $0] }
             + plan.distrusted.flatMap { ["--distrust", $0] } + options

@@ -68,6 +68,10 @@ package struct RecoveryPlan: Codable, Sendable {
     package var expunges: [Incident.Expunges]?
     /// The audit entries that the operator has named, as `ACTOR@TIME`. `exclusions` has their transactions.
     package var excludedEntries: [String]?
+    /// The keyspaces that were created after the clean moment, and that a restore creates again.
+    package var newKeyspaces: [String]?
+    /// For a revert of damage from before the cluster's own restore: the start of its backups.
+    package var backupsBegin: UTCTime?
     /// The forecast of the reconciliation.
     package var account: Account?
 
@@ -178,6 +182,7 @@ package struct RecoveryPlan: Codable, Sendable {
             ("Last clean moment", ["\(clean)"]), ("Archive ends", ["\(until)"]),
             ("Excluded", excluded.isEmpty ? ["nothing: every later write is replayed"] : excluded),
             ("Excluded audit entries", excludedEntries ?? []),
+            ("Keyspaces to create again", newKeyspaces ?? []),
             ("Expected", expected), ("Expected account", account?.lines ?? []),
             ("Expunges", expungeTasks()),
             (

@@ -19,6 +19,8 @@ package struct RecoveryRun {
     package internal(set) var report: RecoveryReport
     /// Of the command line, for the commands that the report suggests.
     package var options: [String] = []
+    /// As in `RestoreOperation`.
+    package var documentBucket: String?
     let directory: RecoveryDirectory
     let backups: BackupReader
     let target: RecoveryTarget
@@ -74,6 +76,10 @@ package struct RecoveryRun {
             throw BackupProblem(
                 .refused, "a revert keeps the cluster's users; omit --admin-password-file")
         }
+        guard documentBucket == nil || plan.method == .restore else {
+            throw BackupProblem(
+                .refused, "a revert keeps the cluster's bucket; omit --document-bucket")
+        }
         let (isSecured, root) = try await target.logIn(root: administrator)
         administrator = root
         let cluster = try await target.id()
@@ -87,6 +93,13 @@ package struct RecoveryRun {
         try await target.requireRights(toReplay: plan.keyspacesAtStart)
         try await target.requireRestored(at: report.resumedRevisions)
         if plan.needsEncryption, report.steps.isEmpty { try await target.requireEncryption() }
+        guard let documentBucket, !report.steps.isEmpty,
+            try await target.ask({ try await $0.documentLocation() })?.url != documentBucket
+        else { return }
+        throw BackupProblem(
+            .refused,
+            "the restore has ended with another bucket; omit --document-bucket, and change it with `spinectl settings set document-bucket`"
+        )
     }
 
     /// - Returns: what the two-person rule still needs for the step `backups`, if anything.
@@ -152,6 +165,9 @@ package struct RecoveryRun {
     private mutating func restore() async throws -> Outcome {
         var restore = plan.restore
         (restore.administrator, restore.reader) = (administrator, reader)
+        restore.documentBucket = documentBucket
+        restore.needsBucket = try await chain().withUntrusted(workspace: workspace).entries
+            .contains { $0.documents > 0 && $0.covered > plan.clean }
         let done = try await restore.run(from: .repository(backups), on: connection, workspace)
         var versions = 0
         for (group, state) in zip(done.source.keyspaces, done.states)
@@ -200,7 +216,7 @@ package struct RecoveryRun {
         guard try await target.missingGrants(on: plan.createdKeyspaces, for: plan) != nil else {
             return
         }
-        // One that was created after the clean moment is not restored.
+        // One that was loaded after the clean moment, or created by an excluded user, is not restored.
         let existing: [String] = try await target.ask { client -> [String] in
             try await client.keyspaces()?.map(\.name) ?? []
         }
@@ -247,9 +263,12 @@ package struct RecoveryRun {
             let left = try await revert.run(from: backups, on: connection)
             if !merged.isEmpty { try merged.write(to: directory[.mergesList]) }
             guard left.written == 0 else {
+                // The next run reverts again, once the obstacles are gone.
+                report.steps.removeAll { $0.step == .revert }
+                try directory.save(report, as: .progress)
                 throw BackupProblem(
                     .refused,
-                    "\(left.written.counting("record")) still to revert; correct any that \(directory[.kept]) lists as a duplicate, and make a plan in a new directory"
+                    "\(left.written.counting("record")) still to revert: \((left.obstacles ?? []).joined(separator: ". ")). Then repeat this command"
                 )
             }
         }

@@ -120,7 +120,7 @@ struct RecoveryTarget {
                 else {
                     throw BackupProblem(
                         .refused,
-                        "the cluster is neither the source of these backups nor empty (keyspace \(keyspace)); check --endpoints"
+                        "the cluster is neither the source of these backups nor empty (keyspace \(keyspace)); check --endpoints. If it was restored from them, omit --repository and give its own --signer, because its own backups have the restored history too"
                     )
                 }
             }

@@ -251,9 +251,10 @@ package final class Replay {
             if let reason = try merged(index) { return (reason, true) }
             return try isReturning(index) ? (ReturningForgeries.reason, false) : nil
         }
-        var index: UInt64 = 0
-        try await later.forEach { transaction in
+        var (index, directory): (UInt64, DirectoryMerge) = (0, DirectoryMerge())
+        try await later.forEach { archived in
             defer { index += 1 }
+            let transaction = directory.rebased(archived, isExcluded: isExcluded(archived))
             if transaction.time <= summary.until {
                 try await body(transaction, choice(for: transaction, doubt: doubt(index)))
             }

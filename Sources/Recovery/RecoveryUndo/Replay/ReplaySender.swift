@@ -58,7 +58,8 @@ final class ReplaySender {
         let live = try await clients.values.first?.keyspaceNames()
         for (keyspace, client) in clients {
             if keyspace.isPlaced, live?.contains(keyspace.name) == false {
-                let reason = "keyspace \(keyspace) does not exist; create it, and replay again"
+                let reason =
+                    "keyspace \(keyspace) does not exist, because it was loaded, deleted later or created by an excluded user; restore it with `spinectl backup restore --as`, and replay again"
                 unusable[keyspace] = reason
                 workspace.warn(reason)
             } else {

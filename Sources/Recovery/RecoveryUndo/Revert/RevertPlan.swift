@@ -35,6 +35,7 @@ package final class RevertPlan {
     /// The keyspaces in which the plan writes.
     private(set) var written: Set<KeyspaceID> = []
     private var sparedAuthors: Set<String> = []
+    private var directory = DirectoryRevert()
     /// Warnings of the selected writes that stay in force.
     private(set) var harms: Set<RevertScan.Harm> = []
     private(set) var phases: Set<Phase> = []
@@ -77,6 +78,11 @@ package final class RevertPlan {
         let hasher = try RunningSHA256()
         try hasher.update(Bytes("spine revert plan 1 \(cluster)\n".utf8))
         let suspects = ExternalSorter(scratch: workspace.scratch)
+        if !isRestored {
+            directory = try await DirectoryRevert(
+                of: source, in: selection,
+                undone: RevertSelection(period, actors: selection.actors, excluding: exclusions))
+        }
         for keyspace in RevertUnits.keyspaces(of: source, in: selection) {
             try await survey(
                 isRestored: isRestored, keyspaces,
@@ -182,7 +188,7 @@ package final class RevertPlan {
                 }
                 if !isChecked { try await keyspaces?.check(step.keyspace.whole) }
                 isChecked = true
-                return step
+                return directory.merged(step)
             }
             return nil
         }
