@@ -146,7 +146,11 @@ package final class RecordStore: Sendable {
 
     /// Bytes of rows, and of answers, at which a batch of the engine ends and the next entry begins
     /// another: few entries can change much.
-    package static let batchBytesMax = 64 << 20
+    package static let batchBytesMax = 4 << 20
+    /// Only a large command takes a batch beyond this, and `CommandLimits` bound that command.
+    static let largeBatchBytes: Int = 2 * batchBytesMax
+    /// The events of one batch that are kept for watchers, who read further ones from disk.
+    static let eventBytesMax: Int = 16 << 20
 
     /// Applies all entries, as `applySome` does, batch by batch.
     package func apply(_ entries: [LogEntry]) throws(RecordStoreError) -> [AppliedEntry] {
@@ -176,10 +180,12 @@ package final class RecordStore: Sendable {
     /// The same, and what it changed.
     ///
     /// - Parameter capturing: false leaves the events out: somebody may read them from disk.
+    /// - Parameter isLarge: called, perhaps repeatedly, while the batch grows beyond `largeBatchBytes`. It may block.
     /// - Parameter willErase: called before the commit of a batch whose erased versions need a purge. After the commit,
     ///   a flush and a crash could leave no entry to replay.
     package func applySome(
-        _ entries: ArraySlice<LogEntry>, capturing: Bool, willErase: () -> Void = {}
+        _ entries: ArraySlice<LogEntry>, capturing: Bool,
+        isLarge: @escaping @Sendable () -> Void = {}, willErase: () -> Void = {}
     ) throws(RecordStoreError) -> (applied: [AppliedEntry], changes: ShardChanges) {
         let before = shared.withLock { shared in
             precondition(!shared.isApplying, "two calls of apply at once in group \(group)")
@@ -196,7 +202,7 @@ package final class RecordStore: Sendable {
             layout: layout, view: view,
             counter: KeyCounter(keyCounts, epoch: epoch, view, at: before.appliedIndex),
             state: before, startRevision: startRevision, limits: limits,
-            preparedCache: preparedCache, capturing: capturing)
+            preparedCache: preparedCache, capturing: capturing, isLarge: isLarge)
         // A put writes up to three rows, and one more for each term.
         writer.pending.reserveCapacity(3 * fresh.count)
         var applied: [AppliedEntry] = []
@@ -238,6 +244,7 @@ package final class RecordStore: Sendable {
     /// take back what they know, but they cannot guess what it has beyond that.
     private func commit(_ writer: ShardWriter, forgetsCounts: Bool) throws(RecordStoreError) {
         var batch = writer.makeBatch()
+        writer.pending.forgetRows()
         if forgetsCounts {
             keyCounts.close()
         } else {
@@ -253,7 +260,9 @@ package final class RecordStore: Sendable {
         }
         beginCommit()
         do throws(RecordStoreError) {
-            try storage { () throws(StorageError) in try engine.commit(batch) }
+            try storage { () throws(StorageError) in
+                try engine.commit(exchange(&batch, with: WriteBatch()))
+            }
         } catch {
             // They have been told of what did not happen.
             keyCounts.close()

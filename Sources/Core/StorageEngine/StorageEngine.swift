@@ -7,7 +7,7 @@ import Primitives
 /// Keys are compared as unsigned bytes. Every engine passes `Tests/Unit/StorageEngineTests`.
 package protocol StorageEngine: AnyObject, Sendable {
     /// Applies all operations of the batch in order, or none. Later views see it.
-    func commit(_ batch: WriteBatch) throws(StorageError)
+    func commit(_ batch: consuming WriteBatch) throws(StorageError)
 
     /// A view of what is committed now, that later batches do not change. Pins disk space until it
     /// is released.

@@ -115,10 +115,12 @@ package final class RocksDBEngine: StorageEngine {
 
     deinit { rocksdb_shim_db_free(handle) }
 
-    package func commit(_ batch: WriteBatch) throws(StorageError) {
+    package func commit(_ batch: consuming WriteBatch) throws(StorageError) {
         requireOpen()
         if batch.isEmpty { return }
         let shimBatch = ShimBatch(batch)
+        // The memtable makes another copy of the rows.
+        _ = consume batch
         try check(rocksdb_shim_write(handle, shimBatch.handle), directory)
     }
 

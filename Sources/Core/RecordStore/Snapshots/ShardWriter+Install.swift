@@ -59,7 +59,11 @@ extension ShardWriter {
         pending.put(change.row, change.value)
         if let late = layout.late(version) { pending.put(late.row, late.value) }
 
-        changes?.events.append(WatchEvent(version, previous: previous?.record))
+        if changes != nil, eventRoom >= 0 {
+            let event = WatchEvent(version, previous: previous?.record)
+            eventRoom -= event.bytes
+            changes?.events.append(event)
+        }
         state.digest.add(Effect.version)
         state.digest.add(key)
         state.digest.add(stored)

@@ -40,11 +40,12 @@ package struct ShardChanges: Sendable {
     /// moves the shard on by many, whose events are on disk.
     ///
     /// - Parameter count: of events before the command.
-    mutating func commandEnded(count: Int, state: AppliedState) {
+    /// - Parameter isComplete: false if events may have been left out.
+    mutating func commandEnded(count: Int, isComplete: Bool, state: AppliedState) {
         let now = state.watchableRevision
         if now == through {
             events.removeLast(events.count - count)
-        } else if now != through.next || events.count == count {
+        } else if now != through.next || events.count == count || !isComplete {
             events.removeAll()
             after = now
         } else {

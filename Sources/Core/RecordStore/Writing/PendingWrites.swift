@@ -14,6 +14,8 @@ import StorageEngine
 final class PendingWrites {
     typealias Row = PendingRows.Row
 
+    private static let rowOverheadBytes: Int = 128
+
     private var rows = PendingRows()
     private var sorted: [Bytes] = []
 
@@ -37,17 +39,35 @@ final class PendingWrites {
     /// True when the engine's rows are to be overlooked.
     private(set) var hidesEngine = false
 
+    /// About the memory of the rows, and of the records that were read for them.
+    private var bytesHeld: Int = 0
+    private let isLarge: () -> Void
+
+    /// - Parameter isLarge: as for `RecordStore.applySome`.
+    init(isLarge: @escaping () -> Void = {}) { self.isLarge = isLarge }
+
+    /// Counts memory that the batch takes.
+    func hold(_ bytes: Int) {
+        bytesHeld += bytes
+        if bytesHeld > RecordStore.largeBatchBytes { isLarge() }
+    }
+
+    /// Leaves the rows to the engine's batch, which frees them during its commit.
+    func forgetRows() { (rows, sorted, undo) = (PendingRows(), [], []) }
+
     func row(_ key: Bytes) -> Row { rows.row(key) }
 
     func reserveCapacity(_ count: Int) { rows.reserveCapacity(count) }
 
     func put(_ key: Bytes, _ value: Bytes) {
         bytesWritten += key.count + value.count
+        hold(Self.rowOverheadBytes + key.count + value.count)
         set(key, .value(value))
     }
 
     func delete(_ key: Bytes) {
         bytesWritten += key.count
+        hold(Self.rowOverheadBytes + key.count)
         set(key, .deleted)
     }
 

@@ -47,6 +47,7 @@ extension ShardWriter {
         for (place, write) in batch.writes.enumerated() {
             let previous = try before.newest(write.key)
             let old = previous?.record
+            pending.hold(previous?.raw.count ?? 0)
             if let broken = try before.firstBroken(write.conditions, of: write.key, old, budget) {
                 return PlannedBatch(
                     outcome: .conflict(

@@ -20,6 +20,8 @@ final class ShardWriter {
     private let startRevision: Revision
     /// What watchers are to be told; nil when nobody watches.
     var changes: ShardChanges?
+    /// What is left of `RecordStore.eventBytesMax`. It is negative once an event has been left out.
+    var eventRoom: Int = RecordStore.eventBytesMax
     /// What the entry in hand has done to leases so far.
     var leaseChanges: [LeaseChange] = []
     /// What the current entry has changed about retention, holds and restores.
@@ -29,6 +31,7 @@ final class ShardWriter {
     /// What its changes may still take, of `limits.changeBytesMax`.
     private var changeRoom: Int
     private var answerRoom: AnswerRoom
+    private let wholeAnswerRoom: AnswerRoom
     /// Of the answers to all commands so far.
     private(set) var answerBytes = 0
 
@@ -53,7 +56,7 @@ final class ShardWriter {
     init(
         layout: KeyLayout, view: any ReadView, counter: KeyCounter, state: AppliedState,
         startRevision: Revision = .initial, limits: CommandLimits, preparedCache: PreparedCache,
-        capturing: Bool = false
+        capturing: Bool = false, isLarge: @escaping @Sendable () -> Void = {}
     ) {
         self.layout = layout
         self.counter = counter
@@ -62,9 +65,13 @@ final class ShardWriter {
         self.limits = limits
         self.preparedCache = preparedCache
         changeRoom = limits.changeBytesMax
-        answerRoom = AnswerRoom(limits.answers)
+        wholeAnswerRoom = AnswerRoom(limits.answers) { bytes in
+            if bytes > RecordStore.largeBatchBytes { isLarge() }
+            return true
+        }
+        answerRoom = wholeAnswerRoom
         if capturing { changes = ShardChanges(from: state) }
-        pending = PendingWrites()
+        pending = PendingWrites(isLarge: isLarge)
         tables = TableView(view: view, pending: pending)
     }
 
@@ -122,7 +129,7 @@ final class ShardWriter {
         if let actor, state.revision != revision, Authorship.isRevert(stored: actor) {
             try endSnapshots()
         }
-        changes?.commandEnded(count: eventCount, state: state)
+        changes?.commandEnded(count: eventCount, isComplete: eventRoom >= 0, state: state)
         let outcome = CommandOutcome(
             revision: state.revision, timestamp: timestamp, result: result)
         return AppliedEntry(
@@ -279,7 +286,7 @@ final class ShardWriter {
         try checkLocks(reading: Footprint(operation))
         changeCount = 0
         changeRoom = limits.changeBytesMax
-        answerRoom = AnswerRoom(limits.answers)
+        answerRoom = wholeAnswerRoom
         defer { answerBytes += limits.answers.bytesMax - answerRoom.left }
         let result: OperationResult
         switch operation {

@@ -40,6 +40,7 @@ final class Applier: Sendable {
     private let stores: KeyspaceRegistry
     private let repair: LogRepair
     private let lane: ApplyLane
+    private let permit: LargeBatchPermit
     private let prefetches: WorkerPool<PrefetchWork>?
     private let consensus: Mailbox<NodeEvent>
     private let takeTurn: @Sendable () -> Void
@@ -70,6 +71,7 @@ final class Applier: Sendable {
         self.stores = stores
         self.repair = repair
         self.lane = lane
+        permit = LargeBatchPermit(for: lane)
         self.prefetches = prefetches
         self.consensus = consensus
         self.takeTurn = takeTurn ?? { @Sendable in consensus.wake() }
@@ -289,13 +291,15 @@ final class Applier: Sendable {
         var rest = entries[...]
         // Of a state that is wrong nothing follows, and nobody is answered from it.
         while !rest.isEmpty, store.trust != .distrusted {
+            defer { permit.release() }
             let applied: [AppliedEntry]
             let start = monotonicNanoseconds()
             do throws(RecordStoreError) {
                 let changes: ShardChanges
                 var erases: Bool = false
                 (applied, changes) = try store.applySome(
-                    rest, capturing: watchFeed.isWatched(group)
+                    rest, capturing: watchFeed.isWatched(group),
+                    isLarge: { [permit] in permit.acquire() }
                 ) {
                     erases = true
                     purger?.add(store.keyspace)

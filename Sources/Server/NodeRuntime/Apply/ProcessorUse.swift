@@ -13,6 +13,14 @@ final class ProcessorUse: Sendable {
     private typealias Sample = (at: UInt64, used: UInt64)
 
     private let state = Mutex<(clock: clockid_t?, samples: [Sample])>((nil, []))
+    private let isQueued = Atomic<Bool>(false)
+
+    /// The thread counts as busy while it waits for another thread's work.
+    func whileQueued(_ wait: () -> Void) {
+        isQueued.store(true, ordering: .relaxed)
+        wait()
+        isQueued.store(false, ordering: .relaxed)
+    }
 
     /// Measures the calling thread from now on.
     func attach() {
@@ -29,6 +37,7 @@ final class ProcessorUse: Sendable {
 
     /// Whether the thread has computed since the last sample that is old enough.
     var isBusy: Bool {
+        if isQueued.load(ordering: .relaxed) { return true }
         let samples: [Sample] = state.withLock { $0.samples }
         guard let now = read(),
             let start = samples.last(where: { now.at >= $0.at + Self.windowNanosecondsMin })

@@ -7,7 +7,7 @@ import Synchronization
 /// it wait: at `bytesMax` the events of a group that have not been fetched yet are let go, and are
 /// read from disk instead.
 final class WatchFeed: Sendable {
-    /// Bytes of events of one group (`WatchEvent.bytes`) that wait to be fetched.
+    /// Bytes of events of all groups (`WatchEvent.bytes`) that wait to be fetched.
     static let bytesMax = 32 << 20
 
     fileprivate struct Waiting {
@@ -18,6 +18,8 @@ final class WatchFeed: Sendable {
         /// Watched groups. Never iterated but in order.
         var groups: [GroupID: Waiting] = [:]
         var isSignalled = false
+        /// The sum of the groups' bytes.
+        var bytes: Int = 0
     }
     private let state = Mutex(State())
     /// They read everything from disk, and need only be woken.
@@ -37,28 +39,31 @@ final class WatchFeed: Sendable {
         }
     }
 
-    func unwatch(_ group: GroupID) { state.withLock { $0.groups[group] = nil } }
+    func unwatch(_ group: GroupID) {
+        state.withLock { $0.bytes -= $0.groups.removeValue(forKey: group)?.bytes ?? 0 }
+    }
 
     /// Called for every batch once it can be read, also for one that was applied unwatched.
     func post(_ changes: ShardChanges, of group: GroupID) {
         feeds.applied(group)
         let bytes = changes.events.reduce(0) { $0 + $1.bytes }
         let mustSignal = state.withLock { state in
-            guard state.groups[group] != nil else { return false }
-            state.groups[group]!.add(changes, bytes: bytes)
+            guard let own = state.groups[group]?.bytes else { return false }
+            let others: Int = state.bytes - own
+            state.groups[group]!.add(changes, bytes: bytes, within: Self.bytesMax - others)
+            state.bytes = others + state.groups[group]!.bytes
             defer { state.isSignalled = true }
             return !state.isSignalled
         }
         if mustSignal { signal() }
     }
 
-    /// Of the group with the most of them.
-    var bytesMost: Int { state.withLock { $0.groups.values.map(\.bytes).max() ?? 0 } }
+    var bytes: Int { state.withLock { $0.bytes } }
 
     /// Everything that waits, by group.
     func take() -> [(group: GroupID, changes: ShardChanges)] {
         state.withLock { state in
-            state.isSignalled = false
+            (state.isSignalled, state.bytes) = (false, 0)
             var taken: [(group: GroupID, changes: ShardChanges)] = []
             for group in state.groups.keys.sorted() {
                 guard let changes = state.groups[group]?.changes else { continue }
@@ -71,16 +76,12 @@ final class WatchFeed: Sendable {
 }
 
 extension WatchFeed.Waiting {
-    fileprivate mutating func add(_ next: ShardChanges, bytes more: Int) {
-        guard var all = changes else {
-            changes = next
-            bytes = more
-            return
-        }
-        changes = nil
-        all.append(next)
+    fileprivate mutating func add(_ next: ShardChanges, bytes more: Int, within room: Int) {
+        let isFirst: Bool = changes == nil
+        var all: ShardChanges = changes.take() ?? next
+        if !isFirst { all.append(next) }
         bytes = next.after == all.after ? more : bytes + more
-        if bytes > WatchFeed.bytesMax {
+        if bytes > room {
             all.dropEvents()
             bytes = 0
         }

@@ -50,7 +50,7 @@ final class WatchService: Sendable {
     var queues: [QueueLength] {
         [
             QueueLength("watch", inputs), QueueLength("watch_reads", reads),
-            QueueLength("watch_event_bytes", feed.bytesMost, of: WatchFeed.bytesMax),
+            QueueLength("watch_event_bytes", feed.bytes, of: WatchFeed.bytesMax),
         ]
     }
 
