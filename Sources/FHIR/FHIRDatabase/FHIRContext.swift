@@ -27,7 +27,7 @@ package final class FHIRContext: Sendable {
         package var account: RequestAccount? { memory?.account }
     }
 
-    /// nil in background work, such as the indexer and the Subscription dispatcher.
+    /// nil in most background work, such as the indexer.
     @TaskLocal package static var current: FHIRContext?
 
     package let values: Values

@@ -6,7 +6,7 @@ extension MemoryCharge {
     /// A read that returns no more than this is never refused, so that a large write can finish and be audited.
     static let unrefusedBytes: Int = 8 << 10
 
-    /// nil in background work, and in a task that has outlived its request.
+    /// nil in background work without an account, and in a task that has outlived its request.
     package static var current: MemoryCharge? {
         FHIRContext.current?.values.memory.flatMap { $0.isOpen ? $0 : nil }
     }
@@ -17,12 +17,17 @@ extension MemoryCharge {
     }
 
     /// Runs `body`, and then releases what it has charged.
-    package static func scoped<Value, Failure>(_ body: () async throws(Failure) -> Value)
-        async throws(Failure) -> Value
-    {
-        let part: MemoryCharge? = part()
+    ///
+    /// - Parameter budget: gives `body` an account of its own.
+    package static func scoped<Value, Failure>(
+        in budget: MemoryBudget? = nil, hasWorkLimit: Bool? = nil,
+        _ body: () async throws(Failure) -> Value
+    ) async throws(Failure) -> Value {
+        let part: MemoryCharge? = budget.map { MemoryCharge(to: RequestAccount(in: $0)) } ?? part()
         defer { part?.end() }
-        return try await FHIRContext { $0.memory = part }.run {
+        return try await FHIRContext {
+            ($0.memory, $0.hasWorkLimit) = (part, hasWorkLimit ?? $0.hasWorkLimit)
+        }.run {
             () async -> Result<Value, Failure> in
             do throws(Failure) { return .success(try await body()) } catch {
                 return .failure(error)

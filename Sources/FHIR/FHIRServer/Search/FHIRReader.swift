@@ -14,21 +14,16 @@ package struct FHIRReader: Sendable {
         package var retryAfterSeconds: Int?
     }
 
-    /// Further requests wait, and beyond `waitersMax` they get 503.
-    private static let concurrentRequestsMax = 4
-    private static let waitersMax = 64
-
     let settings: FHIRServerSettings
     private let mount: String
-    private let gate = AdmissionGate(capacity: concurrentRequestsMax, waitersMax: waitersMax)
 
     /// - Parameter mount: what links have before the base's name, unless the settings have a base URL.
     package init(settings: FHIRServerSettings, mount: String) {
         var settings = settings
-        // Parsed JSON takes several times the bytes of its text, so all pages in flight get a quarter of the budget.
+        // Parsed JSON takes several times the bytes of its text, and a browser asks for several pages at once.
         settings.limits.pageBytesMax = min(
             settings.limits.pageBytesMax,
-            settings.memory.limitBytes / 4 / Self.concurrentRequestsMax)
+            settings.memory.limitBytes / 16)
         self.settings = settings
         self.mount = mount
     }
@@ -104,25 +99,11 @@ package struct FHIRReader: Sendable {
         return withheld.map { Response($0) } ?? response
     }
 
-    /// Runs `body` in its turn, with an account of its own.
+    /// Runs `body` with an account of its own. The HTTP server reserves the response once it has it.
     private func limited<Value>(_ body: () async throws(FHIRFailure) -> Value)
         async throws(FHIRFailure) -> Value
     {
-        var result = Result<Value, FHIRFailure>.failure(
-            FHIRFailure(
-                503, .throttled, "Not done: more than \(Self.waitersMax) requests are waiting",
-                retryAfterSeconds: 1))
-        _ = await gate.withAdmission {
-            // The HTTP server reserves the response once it has it.
-            let charge = MemoryCharge(to: RequestAccount(in: settings.memory))
-            defer { charge.end() }
-            result = await FHIRContext { $0.memory = charge }.run {
-                do throws(FHIRFailure) { return .success(try await body()) } catch {
-                    return .failure(error)
-                }
-            }
-        }
-        return try result.get()
+        try await MemoryCharge.scoped(in: settings.memory, body)
     }
 
     private func parse(_ text: String, base: String) throws(FHIRFailure) -> FHIRRequest {

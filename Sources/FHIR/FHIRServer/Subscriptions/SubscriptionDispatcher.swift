@@ -3,6 +3,7 @@ import FHIRSearch
 import Logging
 import Primitives
 import RecordModel
+import ResourceLimits
 
 /// Runs one task for each Subscription that is on, while this node leads the keyspace. So a slow endpoint delays only
 /// its own notifications.
@@ -82,7 +83,9 @@ package struct SubscriptionDispatcher: Sendable {
                     await wait(whileStatusIs: status, until: nil)
                     continue
                 }
-                let next = try await worker.step()
+                let next = try await MemoryCharge.scoped(in: settings.memory, hasWorkLimit: false) {
+                    () async throws(FHIRFailure) in try await worker.step()
+                }
                 let count = worker.isFailing ? 1 : 0
                 failing.add(count - counted)
                 counted = count

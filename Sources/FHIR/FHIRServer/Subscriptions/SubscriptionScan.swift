@@ -5,6 +5,7 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import ResourceLimits
 
 /// One bounded read of the changes, up to a Subscription's next notification.
 struct SubscriptionScan: Sendable {
@@ -114,6 +115,8 @@ struct SubscriptionScan: Sendable {
             ? .request(hook.notification(ofRemoval: change.key))
             : .change(.init(version: change.version))
         if let resource = change.resource {
+            // It stays in memory for as long as the endpoint takes.
+            try await MemoryCharge.current?.take(3 * resource.record.value.count)
             let marks: NotifiedMarks = try await replica.withView(linearizable: false) {
                 try NotifiedMarks(on: resource, in: $0)
             }
