@@ -31,6 +31,11 @@ struct MessageReader {
     /// The memory that holds them: at most about twice as much once `next` has returned `incomplete`.
     var storageBytes: Int { buffer?.storageCapacity ?? 0 }
 
+    /// The length that the next message's prefix declares; nil until the prefix has come.
+    var declaredBytes: Int? {
+        buffer.flatMap { $0.getInteger(at: $0.readerIndex + 1, as: UInt32.self) }.map(Int.init)
+    }
+
     mutating func append(_ bytes: ByteBuffer) {
         guard bytes.readableBytes > 0 else { return }
         if buffer == nil {

@@ -35,21 +35,34 @@ package struct NestedMessages: Sendable {
         ])
         return NestedMessages([1: NestedMessages(), 2: operation, 3: operation])
     }
+    /// `etcdserverpb.RangeResponse`, `DeleteRangeResponse`, `TxnResponse` and `WatchResponse`.
+    package static let rangeResponse = NestedMessages([2: NestedMessages()])
+    package static let deleteResponse = NestedMessages([3: NestedMessages()])
+    package static let txnResponse = (0..<depthMax / 2).reduce(NestedMessages()) { inner, _ in
+        NestedMessages([3: NestedMessages([1: rangeResponse, 3: deleteResponse, 4: inner])])
+    }
+    package static let watchResponse = NestedMessages([
+        11: NestedMessages([2: NestedMessages(), 3: NestedMessages()])
+    ])
     /// How deep in each other the decoder takes messages (`BinaryDecodingOptions.messageDepthLimit`).
     private static let depthMax = 100
 
     /// - Returns: false when there are more than `max` in `message`, or may be: of one that cannot be read here
     ///   its size decides, since whoever decodes it may read more.
     package func areAtMost(_ max: Int, in message: Bytes) -> Bool {
-        if message.count / 2 <= max { return true }
+        message.count / 2 <= max || count(in: message, stoppingAbove: max) <= max
+    }
+
+    /// Returns the number of messages in `message`, or the most that its size allows if it cannot be read.
+    package func count(in message: Bytes, stoppingAbove max: Int = .max) -> Int {
         var left = max
         var reader = ByteReader(message)
         do {
             try count(&reader, &left)
         } catch {
-            return false
+            return message.count / 2
         }
-        return left >= 0
+        return max - left
     }
 
     private func count(_ reader: inout ByteReader, _ left: inout Int) throws(DecodingFailure) {

@@ -4,6 +4,7 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
+import ResourceLimits
 import Routing
 import StoreAPI
 import SwiftProtobuf
@@ -207,12 +208,34 @@ extension EtcdService {
             }
             switch outcome.result {
             case .success(.operation(let result)):
+                // The records become a message, its bytes, and a buffer.
+                let (bytes, memory): (Int, MemoryBudget) = (result.answerBytes, store.limits.memory)
+                let charge: MemoryCharge? =
+                    bytes > unchargedBytesMax ? MemoryCharge(to: RequestAccount(in: memory)) : nil
+                defer { charge?.release() }
+                guard charge?.add(3 * bytes) == nil else {
+                    return call.fail(RPCStatus(dropping: bytes, in: memory))
+                }
                 let answered = answer(outcome, result)
                 precondition(answered, "the result is not of the operation's kind")
             case .success:
                 preconditionFailure("an operation was answered as something else")
             case .failure(let refusal): call.fail(EtcdError(refusal))
             }
+        }
+    }
+}
+
+/// The response to a write is encoded without a charge up to this size.
+private let unchargedBytesMax: Int = 256 << 10
+
+extension OperationResult {
+    fileprivate var answerBytes: Int {
+        switch self {
+        case .range(let range): range.records.reduce(0) { $0 + $1.answerBytes }
+        case .put(let previous): previous?.answerBytes ?? 0
+        case .deleteRange(_, let previous): previous.reduce(0) { $0 + $1.answerBytes }
+        case .txn(let txn): txn.results.reduce(0) { $0 + $1.answerBytes }
         }
     }
 }

@@ -14,16 +14,20 @@ extension JSONGateway {
         var lane = LocalClient.Lane.json
         /// It is a method of `spine.v1.Records`, and need not behave as etcd's gateway does.
         let isRecords: Bool
+        /// The records in a response, if they can be very many.
+        let records: NestedMessages?
         var request: @Sendable (ByteBuffer) throws -> ByteBuffer
         var response: @Sendable (ByteBuffer) throws -> ByteBuffer
 
         init<Request: Message, Response: Message>(
             _ call: String, _ request: Request.Type, _ response: Response.Type,
-            streams: Bool = false, on lane: LocalClient.Lane = .json
+            streams: Bool = false, on lane: LocalClient.Lane = .json,
+            records: NestedMessages? = nil
         ) {
             self.call = call
             self.streams = streams
             self.lane = lane
+            self.records = records
             isRecords = call.hasPrefix("/spine.v1.Records/")
             self.request = { [isRecords] json in
                 let text =
@@ -114,20 +118,22 @@ extension JSONGateway {
                 Spine_V1_CloseSnapshotResponse.self),
             "/kv/range": Route(
                 MethodPath.KV.range, Etcdserverpb_RangeRequest.self,
-                Etcdserverpb_RangeResponse.self),
+                Etcdserverpb_RangeResponse.self, records: .rangeResponse),
             "/kv/put": Route(
                 MethodPath.KV.put, Etcdserverpb_PutRequest.self, Etcdserverpb_PutResponse.self),
             "/kv/deleterange": Route(
                 MethodPath.KV.deleteRange, Etcdserverpb_DeleteRangeRequest.self,
-                Etcdserverpb_DeleteRangeResponse.self),
+                Etcdserverpb_DeleteRangeResponse.self, records: .deleteResponse),
             "/kv/txn": Route(
-                MethodPath.KV.txn, Etcdserverpb_TxnRequest.self, Etcdserverpb_TxnResponse.self),
+                MethodPath.KV.txn, Etcdserverpb_TxnRequest.self, Etcdserverpb_TxnResponse.self,
+                records: .txnResponse),
             "/kv/compaction": Route(
                 MethodPath.KV.compact, Etcdserverpb_CompactionRequest.self,
                 Etcdserverpb_CompactionResponse.self),
             "/watch": Route(
                 MethodPath.Watch.watch, Etcdserverpb_WatchRequest.self,
-                Etcdserverpb_WatchResponse.self, streams: true, on: .jsonStreams),
+                Etcdserverpb_WatchResponse.self, streams: true, on: .jsonStreams,
+                records: .watchResponse),
             "/lease/grant": Route(
                 MethodPath.Lease.grant, Etcdserverpb_LeaseGrantRequest.self,
                 Etcdserverpb_LeaseGrantResponse.self),

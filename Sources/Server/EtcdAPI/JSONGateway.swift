@@ -4,6 +4,7 @@ import NIOHTTP1
 import NIOPosix
 import Primitives
 import RPC
+import ResourceLimits
 import Routing
 import StoreAPI
 import SwiftProtobuf
@@ -19,6 +20,9 @@ import WireProtocol
 package struct JSONGateway: Sendable {
     /// Bounds the memory of the search for a syntax error.
     private static let explainedValuesMax = 100_000
+
+    /// A conversion that takes less memory is never refused.
+    private static let unrefusedBytes: Int = 256 << 10
 
     private let client: LocalClient
     private let origins: OriginPolicy
@@ -88,8 +92,16 @@ package struct JSONGateway: Sendable {
         guard objects <= 1 + limits.nestedMax else {
             return respond(Self.refusal(RPCStatus(limits.refusal), route))
         }
+        let charge = MemoryCharge(to: RequestAccount(in: client.limits.memory))
+        guard Self.reserveConversion(of: request.body, messages: objects, in: charge) else {
+            let cause: String =
+                "\(EtcdError.notAppliedText) \(client.limits.memory.exhaustedMessage)"
+            return respond(
+                Self.refusal(RPCStatus(.resourceExhausted, cause, cause: .notApplied), route))
+        }
         let message: ByteBuffer
         do {
+            defer { charge.release() }
             message = try route.request(request.body)
         } catch {
             return respond(
@@ -110,14 +122,15 @@ package struct JSONGateway: Sendable {
             let rpc = try client.open(route.lane)
             if route.streams {
                 let messages = rpc.serverStreaming(route.call, message, metadata: metadata)
-                let response = Task { await Self.stream(messages, route, slot) }
+                let response = Task { await Self.stream(messages, route, slot, charge) }
                 // Before the answer, whose body takes this place.
                 request.disconnection.onDisconnect { response.cancel() }
                 Task { respond(await response.value) }
             } else {
                 let cancel = rpc.unary(route.call, message, metadata: metadata) { result in
+                    if case .success(let message) = result { charge.force(message.readableBytes) }
                     Self.offLoop {
-                        respond(Self.response(result, route))
+                        respond(Self.response(result, route, charge))
                         withExtendedLifetime(slot) {}
                     }
                 }
@@ -125,6 +138,30 @@ package struct JSONGateway: Sendable {
             }
         } catch {
             respond(Self.refusal(error.status, route))
+        }
+    }
+
+    /// A conversion holds its input, the decoded messages, and a few copies of its output.
+    private static func reserveConversion(
+        of input: ByteBuffer, messages: Int, in charge: MemoryCharge
+    ) -> Bool {
+        let bytes: Int = min(
+            6 * input.readableBytes + 400 * messages, charge.account.budget.requestBytesMax)
+        return charge.resize(to: bytes, force: bytes <= unrefusedBytes) == nil
+    }
+
+    /// Converts a response to JSON, and releases the charge. The HTTP server reserves the result.
+    private static func text(of message: ByteBuffer, _ route: Route, _ charge: MemoryCharge)
+        throws(RPCStatus) -> ByteBuffer
+    {
+        defer { charge.release() }
+        let records: Int = route.records?.count(in: Bytes(buffer: message)) ?? 0
+        guard reserveConversion(of: message, messages: records, in: charge) else {
+            throw RPCStatus(dropping: message.readableBytes, in: charge.account.budget)
+        }
+        do { return try route.response(message) } catch {
+            throw RPCStatus(
+                .internalError, "the response cannot be encoded as JSON; use gRPC for this request")
         }
     }
 
@@ -159,18 +196,15 @@ package struct JSONGateway: Sendable {
     }
 
     private static func response(
-        _ result: Result<ByteBuffer, RPCClientError>, _ route: Route
+        _ result: Result<ByteBuffer, RPCClientError>, _ route: Route, _ charge: MemoryCharge
     ) -> HTTP1Response {
         switch result {
         case .failure(let error): return refusal(error.status, route)
         case .success(let message):
             do {
-                return json(.ok, try route.response(message))
+                return json(.ok, try text(of: message, route, charge))
             } catch {
-                return refusal(
-                    RPCStatus(
-                        .internalError,
-                        "the response cannot be encoded as JSON; use gRPC for this request"))
+                return refusal(error, route)
             }
         }
     }
@@ -180,10 +214,10 @@ package struct JSONGateway: Sendable {
     ///
     /// - Parameter slot: held until the body has ended.
     private static func stream(
-        _ messages: RPCMessageStream, _ route: Route, _ slot: Slots.Slot?
+        _ messages: RPCMessageStream, _ route: Route, _ slot: Slots.Slot?, _ charge: MemoryCharge
     ) async -> HTTP1Response {
         do throws(RPCStatus) {
-            guard let first = try await line(messages, route) else {
+            guard let first = try await line(messages, route, charge) else {
                 return json(.ok, ByteBuffer())
             }
             var response = json(.ok, first)
@@ -192,7 +226,7 @@ package struct JSONGateway: Sendable {
                 defer { withExtendedLifetime(slot) {} }
                 guard let messages = rest.withLock({ $0 }) else { return nil }
                 do throws(RPCStatus) {
-                    return try await line(messages, route)
+                    return try await line(messages, route, charge)
                 } catch {
                     rest.withLock { $0 = nil }
                     return lastLine(error, route)
@@ -206,21 +240,16 @@ package struct JSONGateway: Sendable {
 
     /// - Returns: of the next message; nil: there is none.
     private static func line(
-        _ messages: RPCMessageStream, _ route: Route
+        _ messages: RPCMessageStream, _ route: Route, _ charge: MemoryCharge
     ) async throws(RPCStatus) -> ByteBuffer? {
-        do {
-            var reader = messages.makeAsyncIterator()
-            guard let message = try await reader.next() else { return nil }
-            var line = ByteBuffer(string: "{\"result\":")
-            line.writeImmutableBuffer(try route.response(message))
-            line.writeString("}\n")
-            return line
-        } catch {
-            throw (error as? RPCClientError)?.status
-                ?? RPCStatus(
-                    .internalError,
-                    "the response cannot be encoded as JSON; use gRPC for this request")
-        }
+        var reader = messages.makeAsyncIterator()
+        let message: ByteBuffer?
+        do { message = try await reader.next() } catch { throw error.status }
+        guard let message else { return nil }
+        var line = ByteBuffer(string: "{\"result\":")
+        line.writeImmutableBuffer(try text(of: message, route, charge))
+        line.writeString("}\n")
+        return line
     }
 
     /// Of a stream that fails: grpc-gateway's `StreamError`.

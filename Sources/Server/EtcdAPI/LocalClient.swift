@@ -56,6 +56,7 @@ package final class LocalClient: Sendable {
         clients.withLock { clients in
             for lane in Lane.allCases {
                 var settings = RPCClientSettings()
+                settings.memory = limits.memory
                 if lane == .json {
                     // An answer stands in memory twice, in two encodings.
                     settings.responseBytesMax = RequestLimits.gatewayAnswerBytes

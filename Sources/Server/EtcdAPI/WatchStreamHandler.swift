@@ -86,7 +86,14 @@ final class WatchStreamHandler: RPCStreamHandler, WatchSubscriber {
     func deliver(_ effect: WatchEffect, term: Term) {
         let encoder = WatchResponseEncoder(
             cluster: cluster.rawValue, member: member.rawValue, term: term.rawValue)
-        writer.write(encoder.encode(effect))
+        var bytes: Int = 0
+        if case .events(let delivery) = effect {
+            for event in delivery.events {
+                bytes += event.key.count + (event.record?.value.count ?? 0)
+                if delivery.withPrevious { bytes += event.previous?.value.count ?? 0 }
+            }
+        }
+        writer.write(about: bytes) { encoder.encode(effect) }
     }
 
     func deny(_ watch: Int64?, _ denial: AccessDenial, revision: Revision, term: Term) {

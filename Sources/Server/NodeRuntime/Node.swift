@@ -6,6 +6,7 @@ import Primitives
 import RPC
 import RecordModel
 import RocksDBEngine
+import ResourceLimits
 import StoreAPI
 import Synchronization
 import Threading
@@ -149,7 +150,8 @@ package final class Node: Sendable {
             own: context.origin.node, roster: roster, health: peerHealth, transport: transport,
             electionTimeout: configuration.electionTimeout,
             security: configuration.peerSecurity?.client,
-            eventLoops: eventLoops, logger: context.logger
+            eventLoops: eventLoops, memory: configuration.processLimits.memory,
+            logger: context.logger
         ) { own.hello(to: $0, in: context.origin.cluster) }
         replicator = Replicator(
             context, storage: storage, groups: groups, seed: generator.next(), transport: transport,

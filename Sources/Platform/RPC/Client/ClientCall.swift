@@ -1,5 +1,6 @@
 import NIOCore
 import NIOHTTP2
+import ResourceLimits
 
 /// One call of a client. What changes is touched on the client's event loop only, which is what
 /// makes the class safe to send.
@@ -19,6 +20,9 @@ final class ClientCall: @unchecked Sendable {
         case open
         case finished
     }
+
+    /// A message up to this size is never dropped, so that small requests are served while the budget is full.
+    private static let unrefusedBytes: Int = 256 << 10
 
     let path: String
     /// The request; empty where both sides stream.
@@ -42,29 +46,55 @@ final class ClientCall: @unchecked Sendable {
     var reader: MessageReader
     var response: ByteBuffer?
     var inboundWindowBytes = 0
+    /// What has been charged for the message that is not complete yet.
+    var arrivingBytes: Int = 0
+    private let budget: MemoryBudget?
+    /// It is set once, before the first message is passed on.
+    private var charge: MemoryCharge?
 
     init(
         path: String, message: ByteBuffer, metadata: RPCMetadata, timeout: Duration?, sink: Sink,
-        responseBytesMax: Int
+        settings: RPCClientSettings
     ) {
         self.path = path
         self.message = message
         self.metadata = metadata
         self.sink = sink
         deadline = timeout.map { .now() + $0.timeAmount }
-        reader = MessageReader(bytesMax: responseBytesMax)
+        reader = MessageReader(bytesMax: settings.responseBytesMax)
+        budget = settings.memory
     }
+
+    /// Charges the message that is arriving, unless that has been done.
+    ///
+    /// - Returns: the status that ends the call if the message does not fit.
+    func chargeArriving(_ bytes: Int) -> RPCStatus? {
+        guard let budget, arrivingBytes == 0 else { return nil }
+        if case .unary = sink, bytes < MemoryReservation.unitBytes { return nil }
+        if charge == nil { charge = MemoryCharge(to: RequestAccount(in: budget)) }
+        if bytes <= Self.unrefusedBytes {
+            charge?.force(bytes)
+        } else if charge?.add(bytes) != nil {
+            return RPCStatus(dropping: bytes, in: budget)
+        }
+        arrivingBytes = bytes
+        return nil
+    }
+
+    /// Releases a message's memory, for which its consumer now accounts. Any thread.
+    func consumed(_ message: ByteBuffer) { charge?.force(-message.readableBytes) }
 
     /// Ends the call for its caller, once.
     func finish(_ status: RPCStatus, wasSent: Bool) {
         guard phase != .finished else { return }
         phase = .finished
         reader.drop()
+        if case .stream = sink { charge?.force(-arrivingBytes) } else { charge?.release() }
         let error = RPCClientError(status: status, wasSent: wasSent)
         switch sink {
         case .unary(let completion):
             sink = .unary { _ in }
-            if status.code == .ok, let response {
+            if let response = response.take(), status.code == .ok {
                 completion(.success(response))
             } else if status.code == .ok {
                 let status = RPCStatus(

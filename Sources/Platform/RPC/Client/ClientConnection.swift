@@ -277,12 +277,20 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         while call.phase != .finished {
             switch call.reader.next() {
             case .incomplete:
-                return
+                guard let refusal = call.reader.declaredBytes.flatMap(call.chargeArriving) else {
+                    return
+                }
+                abandon(call, refusal)
             case .message(let message):
+                if let refusal = call.chargeArriving(message.readableBytes) {
+                    return abandon(call, refusal)
+                }
+                call.arrivingBytes = 0
                 switch call.sink {
                 case .stream(let buffer):
                     buffer.push(message)
                 case .duplex(let handler):
+                    call.consumed(message)
                     handler.received(message: message)
                 case .unary:
                     guard call.response == nil else {

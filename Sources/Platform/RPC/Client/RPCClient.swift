@@ -77,7 +77,7 @@ package final class RPCClient: Sendable {
     ) async throws(RPCClientError) -> ByteBuffer {
         let call = ClientCall(
             path: path, message: message, metadata: metadata, timeout: timeout,
-            sink: .unary { _ in }, responseBytesMax: settings.responseBytesMax)
+            sink: .unary { _ in }, settings: settings)
         let core = core
         let result = await withTaskCancellationHandler {
             await withCheckedContinuation {
@@ -102,7 +102,7 @@ package final class RPCClient: Sendable {
     ) -> @Sendable () -> Void {
         let call = ClientCall(
             path: path, message: message, metadata: metadata, timeout: timeout,
-            sink: .unary { _ in }, responseBytesMax: settings.responseBytesMax)
+            sink: .unary { _ in }, settings: settings)
         let core = core
         core.submit(.start(call, .unary(completion)))
         return { core.submit(.cancel(call)) }
@@ -117,7 +117,7 @@ package final class RPCClient: Sendable {
         let buffer = MessageStreamBuffer(windowBytes: settings.streamWindowBytes)
         let call = ClientCall(
             path: path, message: message, metadata: metadata, timeout: timeout,
-            sink: .stream(buffer), responseBytesMax: settings.responseBytesMax)
+            sink: .stream(buffer), settings: settings)
         core.submit(.start(call, .stream(buffer)))
         return RPCMessageStream(call: call, buffer: buffer, core: core)
     }
@@ -128,7 +128,7 @@ package final class RPCClient: Sendable {
     ) -> RPCDuplexCall {
         let call = ClientCall(
             path: path, message: ByteBuffer(), metadata: metadata, timeout: nil,
-            sink: .unary { _ in }, responseBytesMax: settings.responseBytesMax)
+            sink: .unary { _ in }, settings: settings)
         return RPCDuplexCall(call: call, core: core, handler: handler)
     }
 
@@ -142,7 +142,7 @@ package final class RPCClient: Sendable {
         let call = ClientCall(
             path: path, message: ByteBuffer(), metadata: metadata, timeout: timeout,
             sink: .stream(buffer),
-            responseBytesMax: settings.responseBytesMax)
+            settings: settings)
         let queue = RPCRequestWriter.Queue()
         call.requests = queue
         core.submit(.start(call, .stream(buffer)))

@@ -1,10 +1,14 @@
 import NIOCore
+import ResourceLimits
 import TransportSecurity
 
 /// The limits of a client connection.
 package struct RPCClientSettings: Sendable {
     /// Largest response message in bytes. A larger one ends its call with RESOURCE_EXHAUSTED.
     package var responseBytesMax = 256 << 20
+    /// A member's budget, which is charged for each response from its first bytes until it is consumed. A large one that
+    /// does not fit ends its call with UNAVAILABLE.
+    package var memory: MemoryBudget?
     /// Calls open at once, when the server allows more.
     package var concurrentCallsMax = 4096
     /// Calls that wait for a connection or for the server's limit on streams. One more fails with

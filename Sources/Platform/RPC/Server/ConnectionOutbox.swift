@@ -4,14 +4,15 @@ import Synchronization
 
 /// Takes what any thread wants done on a server connection to its event loop.
 ///
-/// Bounded by what fills it: one answer per open call, and stream messages that
-/// `RPCStreamWriter` counts against its limits.
+/// Response messages count towards the memory budget while they wait here. One that does not fit ends its call.
 final class ConnectionOutbox: @unchecked Sendable {
     enum Action {
         /// The one message of a unary answer, and status OK.
         case succeed(RPCCallContext, ByteBuffer)
         case write(RPCCallContext, ByteBuffer)
         case finish(RPCCallContext, RPCStatus)
+        /// A message of this size did not fit into the memory budget.
+        case dropped(RPCCallContext, bytes: Int)
         /// The client does not read: what waits for it is thrown away.
         case overflow(RPCCallContext)
         case becameWritable(RPCCallContext)
@@ -27,6 +28,17 @@ final class ConnectionOutbox: @unchecked Sendable {
         case evictResponses
         /// The reservation covers the message until the connection accounts for it.
         indirect case decompressed(RPCCallContext, Result<ByteBuffer, RPCStatus>, MemoryReservation)
+
+        /// The message that it holds, if that counts towards the memory budget.
+        fileprivate var charged: (call: RPCCallContext, bytes: Int)? {
+            switch self {
+            case .write(let call, let message): (call, message.readableBytes)
+            case .succeed(let call, let message)
+            where message.readableBytes > ServerConnection.smallResponseBytes:
+                (call, message.readableBytes)
+            default: nil
+            }
+        }
     }
 
     var eventLoop: any EventLoop { queue.eventLoop }
@@ -48,15 +60,37 @@ final class ConnectionOutbox: @unchecked Sendable {
     private let queue: EventLoopQueue
     /// Actions in the queue: what comes later must not overtake them.
     private let queued = Atomic(0)
+    private let queuedBytes = Atomic<Int>(0)
+    private let reservation: Mutex<MemoryReservation>
+    private let mayRefuse: (bytesAbove: Int, ofOneMessage: Bool)
 
     init(
         queue: EventLoopQueue, peer: SocketAddress?, certificateName: String? = nil,
-        isInProcess: Bool = false
+        settings: RPCServerSettings = RPCServerSettings()
     ) {
         self.queue = queue
         self.peer = peer
         self.certificateName = certificateName
-        self.isInProcess = isInProcess
+        isInProcess = settings.isInProcess
+        reservation = Mutex(MemoryReservation(.processing, in: settings.memory))
+        mayRefuse = (settings.responseBytesGuaranteed, !settings.enforcesMemoryBudget)
+    }
+
+    /// Reserves memory for a message that is on its way to the connection, or releases it if `growth` is negative.
+    ///
+    /// - Returns: false if it does not fit, and nothing has changed.
+    @discardableResult func hold(_ growth: Int) -> Bool {
+        let (old, new): (Int, Int) = queuedBytes.add(growth, ordering: .relaxed)
+        let unit: Int = MemoryReservation.unitBytes
+        guard old / unit != new / unit else { return true }
+        let isRefusable: Bool =
+            growth > 0 && (mayRefuse.ofOneMessage ? growth : new) > mayRefuse.bytesAbove
+        return reservation.withLock { reservation in
+            let fits: Bool = !isRefusable || reservation.resize(to: new)
+            if !fits { queuedBytes.subtract(growth, ordering: .relaxed) }
+            reservation.forceResize(to: queuedBytes.load(ordering: .relaxed))
+            return fits
+        }
     }
 
     /// Any thread. On the event loop, while the connection reads, the action is done at once: the
@@ -73,6 +107,9 @@ final class ConnectionOutbox: @unchecked Sendable {
 
     /// Any thread. Always later, for callers that are in the middle of a write.
     func enqueue(_ action: Action) {
+        if let (call, bytes) = action.charged, !hold(bytes) {
+            return enqueue(.dropped(call, bytes: bytes))
+        }
         queued.wrappingAdd(1, ordering: .acquiringAndReleasing)
         queue.append(action, for: self)
     }
@@ -82,6 +119,7 @@ final class ConnectionOutbox: @unchecked Sendable {
     /// - Returns: the connection, when it has something to flush for the first time.
     fileprivate func perform(_ action: Action) -> ServerConnection? {
         queued.wrappingSubtract(1, ordering: .acquiringAndReleasing)
+        if let (_, bytes) = action.charged { hold(-bytes) }
         // Without a connection there is nobody to answer.
         guard let connection else { return nil }
         let needed = connection.needsFlush

@@ -51,6 +51,7 @@ package final class RPCCallContext: @unchecked Sendable {
     var isWaiting = false
     /// DATA that the client takes on this stream.
     var sendWindow = 0
+    var readingPace = ReadingPace()
     /// DATA taken since the stream's window was renewed.
     var inboundBytes = 0
     /// DATA that is to come, when the request says how much.

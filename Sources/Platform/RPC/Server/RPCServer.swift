@@ -286,7 +286,7 @@ package final class RPCServer: Sendable {
     private func configureGRPC(_ channel: any Channel, certificateName: String?) throws {
         let outbox = ConnectionOutbox(
             queue: queue(of: channel.eventLoop), peer: channel.remoteAddress,
-            certificateName: certificateName, isInProcess: settings.isInProcess)
+            certificateName: certificateName, settings: settings)
         let connection = ServerConnection(
             settings: settings, methods: methods, outbox: outbox, unreadAnswers: unreadAnswers,
             logger: logger)

@@ -9,7 +9,7 @@ package struct RPCServerSettings: Sendable {
     /// Shared with the other servers of the process.
     package var memory = MemoryBudget()
     /// False for a server whose connections carry calls of other clients: its bytes are counted in
-    /// `memory`, but never refused or evicted.
+    /// `memory`, but never evicted, and only a message above `responseBytesGuaranteed` is refused.
     package var enforcesMemoryBudget = true
     /// Unread response bytes that a connection may hold even when `memory` is exhausted.
     package var responseBytesGuaranteed = 256 << 10
@@ -53,8 +53,8 @@ package struct RPCServerSettings: Sendable {
     /// …and above which a further message ends its call, and no other. One of up to
     /// `streamOutboundBytesHigh` is taken until twice as many wait.
     package var connectionOutboundBytesMax = 256 << 20
-    /// A connection above `connectionOutboundBytesHigh` from which no byte has left for this long
-    /// is closed.
+    /// A call ends if responses wait for its window and its client reads less than 64 KiB in this time. If they wait
+    /// for the whole connection, that is closed.
     package var outboundStallTimeout: Duration = .seconds(60)
     /// Response bytes that wait for clients that have stopped reading, all together, above which
     /// connections of theirs are closed: those with the most bytes first.

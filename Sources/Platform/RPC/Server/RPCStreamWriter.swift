@@ -70,6 +70,17 @@ package final class RPCStreamWriter: Sendable {
         }
     }
 
+    /// As `write`, for a message of about `bytes` that is only encoded if it fits into the memory budget.
+    package func write(about bytes: Int, encoding message: () -> ByteBuffer) {
+        guard !isClosed else { return }
+        guard call.outbox.hold(bytes) else {
+            return call.outbox.submit(.dropped(call, bytes: bytes))
+        }
+        let encoded: ByteBuffer = message()
+        call.outbox.hold(-bytes)
+        write(encoded)
+    }
+
     /// Ends the call, after what was written. Later writes and finishes are ignored.
     package func finish(_ status: RPCStatus = .ok) {
         let wasClosed = state.withLock { state in

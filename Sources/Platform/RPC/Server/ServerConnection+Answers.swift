@@ -20,7 +20,7 @@ extension ServerConnection {
             guard !call.finished else { return }
             guard hasRoom(for: message) else { return end(call, answerDropped) }
             guard reserveResponse(message, isUnary: true) else {
-                return end(call, responseExceedsBudget(message))
+                return perform(.dropped(call, bytes: message.readableBytes))
             }
             write(message, of: call)
             report(call, .ok)
@@ -29,11 +29,14 @@ extension ServerConnection {
             guard !call.finished else { return }
             guard hasRoom(for: message) else { return overflowed(call) }
             guard reserveResponse(message, isUnary: false) else {
-                return fail(call, responseExceedsBudget(message))
+                return perform(.dropped(call, bytes: message.readableBytes))
             }
             write(message, of: call)
         case .finish(let call, let status):
             end(call, status)
+        case .dropped(let call, let bytes):
+            let status = RPCStatus(dropping: bytes, in: settings.memory)
+            if case .unary = call.method { end(call, status) } else { fail(call, status) }
         case .overflow(let call):
             overflowed(call)
         case .becameWritable(let call):
@@ -117,6 +120,19 @@ extension ServerConnection {
         } else {
             outbox.enqueue(.resetFinished(call))
         }
+    }
+
+    /// Drops the responses that wait for a call's window, and ends the call. Trailers need no window.
+    func endUnread(_ call: RPCCallContext, _ status: RPCStatus) {
+        pendingBytes -= call.pendingBytes
+        call.dropUnsent()
+        countUnread()
+        if call.finished {
+            finish(call, AnswerHeaders.trailers(status))
+        } else {
+            fail(call, status)
+        }
+        if isBlocked { updateBlocked() }
     }
 
     /// A status would wait behind what the client does not read: only a reset frees the memory.
@@ -326,6 +342,8 @@ extension ServerConnection {
         call.sendWindow -= count
         call.pendingBytes -= count
         pendingBytes -= count
+        readingPace.bytes += count
+        call.readingPace.bytes += count
         if pendingBytes > 0 { outbox.lastTaken = .now() }
         if isBlocked { updateBlocked() }
         if let writer = call.writer, writer.drained(bytes: count), call.handler != nil {

@@ -22,6 +22,22 @@ struct ConnectionMemory {
     }
 }
 
+extension RPCStatus {
+    private static let droppedPrefix: String = "a response of "
+
+    /// For a response that does not fit. It is not RESOURCE_EXHAUSTED, because the request has been processed.
+    package init(dropping bytes: Int, in budget: MemoryBudget) {
+        self.init(
+            .unavailable,
+            "\(Self.droppedPrefix)\(bytes) bytes was dropped: \(budget.exhaustedMessage)")
+    }
+
+    /// The server or the client had no memory for the response.
+    package var isDroppedResponse: Bool {
+        code == .unavailable && message.hasPrefix(Self.droppedPrefix)
+    }
+}
+
 /// Request bytes of a call, or of all calls of a connection.
 struct RequestBytes: Equatable {
     /// Waiting for the client to send more.
@@ -39,21 +55,13 @@ extension ServerConnection {
     /// An open stream with larger headers can be evicted: its client decides how long they are held.
     private static let streamHeaderBytesMax = 1 << 10
     /// Unary responses up to this size are never dropped: they report what a write has done.
-    private static let smallResponseBytes = 1 << 10
+    static let smallResponseBytes = 1 << 10
 
     /// Certainly not processed, and worth a retry.
     var memoryExhausted: RPCStatus {
         RPCStatus(
             .resourceExhausted, settings.retryPrefix + settings.memory.exhaustedMessage,
             cause: .notApplied)
-    }
-
-    /// Not RESOURCE_EXHAUSTED, because the request has been processed.
-    func responseExceedsBudget(_ message: ByteBuffer) -> RPCStatus {
-        RPCStatus(
-            .unavailable,
-            "a response of \(message.readableBytes) bytes was dropped: "
-                + settings.memory.exhaustedMessage)
     }
 
     private func requestBytes(of call: RPCCallContext) -> RequestBytes {
@@ -112,7 +120,8 @@ extension ServerConnection {
     func reserveResponse(_ message: ByteBuffer, isUnary: Bool) -> Bool {
         let total = pendingBytes + MessageReader.prefixBytes + message.readableBytes
         // `countUnread` reserves what is admitted here without a reservation.
-        return !settings.enforcesMemoryBudget || total <= settings.responseBytesGuaranteed
+        return (settings.enforcesMemoryBudget ? total : message.readableBytes)
+            <= settings.responseBytesGuaranteed
             || (isUnary && message.readableBytes <= Self.smallResponseBytes)
             || memory.sending.resize(to: total)
     }

@@ -2,6 +2,26 @@ import Logging
 import NIOCore
 import Primitives
 
+/// Finds a client that reads too little while responses wait for it.
+struct ReadingPace {
+    static let bytesMin: Int = 64 << 10
+
+    /// Sent since the measurement began.
+    var bytes: Int = 0
+    private var since: NIODeadline?
+
+    /// Call it at each look of the liveness timer.
+    mutating func isTooSlow(_ isWaiting: Bool, _ now: NIODeadline, _ settings: RPCServerSettings)
+        -> Bool
+    {
+        guard isWaiting, bytes < Self.bytesMin, let since else {
+            (bytes, since) = (0, isWaiting ? now : nil)
+            return false
+        }
+        return now - since >= settings.outboundStallTimeout.timeAmount
+    }
+}
+
 extension ServerConnection {
     // MARK: Deadlines
 
@@ -52,9 +72,12 @@ extension ServerConnection {
     private func lookForLife() {
         let now = NIODeadline.now()
         for outbox in unreadAnswers.toGiveUp(now: now) { outbox.enqueue(.makeRoom) }
-        if isBlocked, now - outbox.lastTaken >= settings.outboundStallTimeout.timeAmount {
+        let isFull: Bool = !isWritable || sendWindow <= 0
+        if readingPace.isTooSlow(isFull && pendingBytes > 0, now, settings) {
             return giveUpReader()
         }
+        // The member that relays a call applies this limit to the call's real client.
+        if !settings.isInProcess { endUnreadCalls(now: now) }
         endUnfinishedRequests(now: now)
         switch liveness.look(now: now) {
         case .nothing:
@@ -68,6 +91,18 @@ extension ServerConnection {
         case .giveUp:
             logger.debug("closing a connection whose client does not respond to pings")
             close()
+        }
+    }
+
+    private func endUnreadCalls(now: NIODeadline) {
+        let stalled: [RPCCallContext] = calls.values.filter {
+            $0.readingPace.isTooSlow($0.sendWindow <= 0 && $0.pendingBytes > 0, now, settings)
+        }
+        for call in stalled {
+            let cause: String =
+                "the client has read less than \(ReadingPace.bytesMin) bytes of its responses in "
+                + "\(settings.outboundStallTimeout), so the rest was dropped"
+            endUnread(call, RPCStatus(.unavailable, cause))
         }
     }
 

@@ -74,6 +74,7 @@ final class ServerConnection: ChannelInboundHandler {
     var waiting: CircularBuffer<UInt32> = []
     /// More than the connection's high mark waits to be written.
     var isBlocked = false
+    var readingPace = ReadingPace()
 
     var deadlineTimer: Scheduled<Void>?
     var deadlineTimerFires = NIODeadline.distantFuture

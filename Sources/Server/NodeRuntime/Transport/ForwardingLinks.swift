@@ -3,6 +3,7 @@ import NIOCore
 import PeerProtocol
 import Primitives
 import RPC
+import ResourceLimits
 import Synchronization
 import TransportSecurity
 
@@ -35,6 +36,7 @@ package final class ForwardingLinks: Sendable {
     private let security: ClientSecurity?
     private let hello: @Sendable (NodeID) -> PeerHello
     private let eventLoops: any EventLoopGroup
+    private let memory: MemoryBudget
     private let logger: Logger
     private let state = Mutex(State())
 
@@ -42,7 +44,7 @@ package final class ForwardingLinks: Sendable {
         own: NodeID, roster: PeerRoster, health: PeerHealth, transport: PeerTransport,
         electionTimeout: Duration,
         security: ClientSecurity?, eventLoops: any EventLoopGroup,
-        logger: Logger,
+        memory: MemoryBudget, logger: Logger,
         hello: @escaping @Sendable (NodeID) -> PeerHello
     ) {
         self.own = own
@@ -53,13 +55,14 @@ package final class ForwardingLinks: Sendable {
         self.security = security
         self.hello = hello
         self.eventLoops = eventLoops
+        self.memory = memory
         self.logger = logger
     }
 
     /// Until there is a server, other members' connections are closed, and their calls go elsewhere.
     package func serve(with server: RPCServer) {
         var settings = RPCClientSettings()
-        settings.concurrentCallsMax = Self.callsMax
+        (settings.concurrentCallsMax, settings.memory) = (Self.callsMax, memory)
         let own = [
             false: server.makeLocalClient(settings: settings),
             true: server.makeLocalClient(settings: settings),
@@ -98,7 +101,7 @@ package final class ForwardingLinks: Sendable {
             // A client that is dropped closes its connection.
             state.clients = state.clients.filter { roster.peer($0.key.node) != nil }
             var settings = RPCClientSettings()
-            settings.concurrentCallsMax = Self.callsMax
+            (settings.concurrentCallsMax, settings.memory) = (Self.callsMax, memory)
             settings.preamble = { [hello] in PeerFrame.forwarding(hello(node)).encoded() }
             settings.expectation = MemberBinding.expectation(for: (link.relay ?? peer).addresses)
             if let tunnel {

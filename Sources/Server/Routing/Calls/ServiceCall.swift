@@ -48,6 +48,8 @@ package struct ServiceCall: Sendable {
 
     package func succeed(encoded message: ByteBuffer) { reply.succeed(message) }
 
+    package func fail(_ status: RPCStatus) { reply.fail(status) }
+
     package func fail(_ error: EtcdError) { reply.fail(RPCStatus(error)) }
 
     package func fail(_ error: NodeError) { fail(EtcdError(error)) }

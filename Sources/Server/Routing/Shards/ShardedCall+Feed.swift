@@ -3,6 +3,7 @@ import NIOCore
 import Primitives
 import RPC
 import RecordModel
+import ResourceLimits
 import StoreAPI
 import SwiftProtobuf
 import Synchronization
@@ -162,6 +163,8 @@ extension ShardedCall {
         }
         guard let member = members(of: shard, isLasting: true).first else { throw Moved() }
         var unfinished: [Spine_V1_Change] = []
+        let charge = MemoryCharge(to: RequestAccount(in: store.limits.memory))
+        defer { charge.release() }
         do {
             let path = MethodPath.Records.feed
             for try await message in member.serverStreaming(
@@ -172,10 +175,17 @@ extension ShardedCall {
                 let count =
                     unfinished.firstIndex { $0.modRevision > response.throughRevision }
                     ?? unfinished.count
-                if count == 0, !response.changes.isEmpty { continue }
+                if count == 0, !response.changes.isEmpty {
+                    // A revision is gathered, and then encoded whole.
+                    guard charge.add(3 * message.readableBytes) == nil else {
+                        throw RPCStatus(dropping: message.readableBytes, in: store.limits.memory)
+                    }
+                    continue
+                }
                 try feed.advance(
                     index, through: response.throughRevision, Array(unfinished[..<count]))
                 unfinished.removeFirst(count)
+                charge.release()
                 // A position must say where every piece begins.
                 while !feed.hasBegun { try await Task.sleep(for: Relay.writablePollInterval) }
                 try await feed.writer.drain()

@@ -102,6 +102,7 @@ struct ShardedCall: Sendable {
     static func status(of error: any Error) -> RPCStatus {
         switch error {
         case let error as RPCClientError: error.status
+        case let error as RPCStatus: error
         case let error as EtcdError: RPCStatus(error)
         case is Moved: RPCStatus(EtcdError.noLeader)
         case is CancellationError: RPCStatus(.cancelled, "cancelled by the client")

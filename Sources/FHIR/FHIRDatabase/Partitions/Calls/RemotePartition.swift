@@ -43,9 +43,10 @@ package struct RemotePartition {
         }
         switch outcome {
         case .unserved(let failures):
-            guard failures.contains(where: { $0.status.code == .resourceExhausted }) else {
-                return nil
+            let isOverload: Bool = failures.contains {
+                $0.status.code == .resourceExhausted || $0.status.isDroppedResponse
             }
+            guard isOverload else { return nil }
             throw .unavailable(partition: number, of: base, RecordServiceError.overloadReason)
         case .failed(let error):
             throw FHIRFailure(
@@ -53,7 +54,9 @@ package struct RemotePartition {
         case .served(let bytes):
             // The reply of a write is the only record of its outcome.
             if Call.kind.mayRepeat, bytes.count > MemoryCharge.unrefusedBytes {
-                try await MemoryCharge.current?.take(4 * bytes.count)
+                // The connection has reserved these bytes until now.
+                MemoryCharge.current?.force(bytes.count)
+                try await MemoryCharge.current?.take(3 * bytes.count)
             }
             var reply = ByteReader(bytes)
             do {
