@@ -139,6 +139,47 @@ import Testing
         #expect(chain.problems.isEmpty && chain.overlaid == 1)
     }
 
+    @Test(arguments: [false, true])
+    func aWriterThatCannotReadTheEndBreaksTheChainAndForksNothing(staysDenied: Bool) async throws {
+        let archive = try await archive()
+        archive.bucket.denied.withLock { $0 = [ChainManifest.key(9)] }
+        var blind = ChainWriter(store: archive.bucket)
+        try await blind.synchronize(from: 9)
+        try archive.shard.change([put("later", [1])])
+        let (draft, signing) = (try await archive.cutPoint(), archive.key.signing)
+        await #expect(throws: BackupProblem.self) {
+            try await blind.append(draft, continuing: 8, lock: nil, signing: signing)
+        }
+        #expect(try await blind.append(draft, lock: nil, signing: signing).manifest.sequence == 11)
+        if !staysDenied { archive.bucket.denied.withLock { $0 = [] } }
+        // The other writer still takes 9 for the end.
+        #expect(try await archive.segment().previous?.sequence == 11)
+        let chain = try await archive.chain()
+        try chain.requireNoFork()
+        #expect(chain.problems.map(\.sequence) == (staysDenied ? [9, 10] : [10]))
+        #expect(
+            try await load(try await archive.source(.latest)).records() == archive.shard.records())
+    }
+
+    @Test func aCopyIsNotReplacedByOneThatIsDeniedToo() async throws {
+        let (bucket, content) = (MemoryBucket(), Bytes(repeating: 1, count: 20))
+        let object = try #require(
+            DocumentObject(
+                id: Bytes(content.prefix(16)), bytes: 20, sha256: try Crypto.sha256(content)))
+        func keep(denying numbers: [Int]) async throws -> Bool {
+            bucket.denied.withLock {
+                $0 = Set(numbers.map { "\(DocumentCopies.prefix(of: object.id))\($0).0" })
+            }
+            return try await DocumentCopies(in: bucket).keep(object, lock: nil, readsContent: true)
+            {
+                try await $0(content)
+            }
+        }
+        #expect(try await keep(denying: []))
+        await #expect(throws: BackupProblem.self) { try await keep(denying: [0, 1]) }
+        #expect(try await keep(denying: [0, 1]))
+    }
+
     @Test func junkUnderFutureNamesDoesNotStopTheArchive() async throws {
         let archive = try await archive()
         for sequence in [10, 11] as [UInt64] {

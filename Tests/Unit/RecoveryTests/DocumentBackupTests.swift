@@ -401,6 +401,7 @@ extension Archive {
     private final class Cluster {
         let documents = Documents()
         var used: [DocumentObject] = []
+        var total: UInt64 = 0
         private var collector = OrphanCollector(grace: .seconds(10))
         private let start = ContinuousClock.now
 
@@ -411,8 +412,8 @@ extension Archive {
             beforeDeleting: @escaping @Sendable () async throws -> Void = {}
         ) async throws -> OrphanCollector.Outcome {
             let store = InterruptedBucket(memory: documents.memory, beforeDeleting: beforeDeleting)
-            var survey = OrphanCollector.Survey(began: start + .seconds(seconds))
-            for object in used { survey.ids.insert(object.id) }
+            var survey = collector.beginSurvey(documents: total, at: start + .seconds(seconds))
+            for object in used { survey.insert(object.id) }
             survey.isComplete = isComplete
             try await documents.bucket.place(.cluster("own"))
             return try await collector.collect(
@@ -439,6 +440,19 @@ extension Archive {
         #expect(documents.has(used) && documents.has(inFlight))
         #expect(try await documents.bucket.damage(of: orphan, readsContent: false) != nil)
         #expect(foreign.allSatisfy(documents.memory.keys.contains))
+    }
+
+    @Test func aLargeBucketIsCollectedInShares() async throws {
+        let cluster = Cluster()
+        cluster.total = 60_000_000
+        for _ in 0..<100 {
+            cluster.used.append(try await cluster.documents.add(bytes: 20))
+            _ = try await cluster.documents.add(bytes: 20)
+        }
+        var deleted: [Int] = []
+        for turn in 0..<8 { deleted.append(try await cluster.check(at: 100 * turn).deleted) }
+        #expect(deleted.count { $0 > 0 } == 4 && deleted.reduce(0, +) == 100)
+        #expect(cluster.used.allSatisfy(cluster.documents.has))
     }
 
     @Test(.timeLimit(.minutes(1))) func aRecoveryThatOutlastsThePeriodKeepsItsObjects() async throws

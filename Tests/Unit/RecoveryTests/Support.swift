@@ -28,6 +28,8 @@ final class MemoryBucket: ObjectStore {
     let legalHolds = Mutex<Set<String>>([])
     /// Of each key's first version.
     let locks = Mutex<[String: ObjectLock]>([:])
+    /// Keys that cannot be read.
+    let denied = Mutex<Set<String>>([])
     let showsLegalHolds = Atomic(true)
     let reads = Atomic(0)
     let description = "memory"
@@ -77,6 +79,7 @@ final class MemoryBucket: ObjectStore {
         reads.add(1, ordering: .relaxed)
         let found = objects.withLock { $0[key]?.last { $0.version.id == version ?? $0.version.id } }
         guard let found, !found.version.isDeleteMarker else { return .missing }
+        if denied.withLock({ $0.contains(key) }) { return .unreadable("AccessDenied") }
         return found.bytes.count > limit ? .tooLarge : .bytes(found.bytes)
     }
 
