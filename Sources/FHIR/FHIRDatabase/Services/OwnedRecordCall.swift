@@ -8,7 +8,7 @@ import RecordStore
 /// Finds the key of one live record of a service, if the partition has any.
 struct OwnedRecordCall: PartitionCall {
     static let kind = PartitionCallKind.ownedRecord
-    private static let pageRecords: Int = 200
+    private static let pageBytes: Int = 1 << 20
 
     /// `RecordOwner.name`.
     var owner: String
@@ -21,13 +21,17 @@ struct OwnedRecordCall: PartitionCall {
         for prefix in prefixes {
             var start: Bytes? = prefix
             while let lower = start {
-                let request = RangeRequest(
-                    range: KeyRange(lower: lower, end: KeyRange.prefix(prefix).end),
-                    limit: Self.pageRecords)
+                let range = KeyRange(lower: lower, end: KeyRange.prefix(prefix).end)
                 let page: [Record] = try await partition.withReader { reader in
                     // Only access control refuses to read a plain base that is closed.
                     guard reader.isServing else { throw RecordReadFailure.refused(.closed) }
-                    return (try reader.range(request).records, 0)
+                    var (page, bytes): ([Record], Int) = ([], 0)
+                    try reader.forEachRecord(in: range) { record in
+                        page.append(record)
+                        bytes += record.answerBytes
+                        return bytes < Self.pageBytes
+                    }
+                    return (page, 0)
                 }
                 for record in page {
                     guard let service, let name = ResourceKey(record.key),

@@ -9,7 +9,7 @@ import WireProtocol
 /// Finds the records of one partition whose retention has ended. It runs on the partition's leader.
 package struct RetentionSweeper: Sendable {
     /// Of one step: the records that it reads, and the keys after which it takes no further record.
-    private static let recordsMax = 500, keysMax = 100
+    private static let recordsMax = 500, keysMax = 100, bytesMax = 4 << 20
 
     /// One walk through the keys of a rule.
     struct Pass {
@@ -97,15 +97,18 @@ package struct RetentionSweeper: Sendable {
         [Record], next: Bytes?
     ) {
         try await partition.withReader(linearizable: false) { reader in
-            var (found, next, visited, keys) = ([Record](), Bytes?.none, 0, 0)
+            var (found, next, visited, keys, bytes) = ([Record](), Bytes?.none, 0, 0, 0)
             let now = wallClockMicroseconds()
             try reader.forEachRecord(in: range) { record in
-                guard visited < Self.recordsMax, keys < Self.keysMax else {
+                guard visited < Self.recordsMax, keys < Self.keysMax, bytes < Self.bytesMax else {
                     next = record.key
                     return false
                 }
                 let count = rule.expiredKeys(of: record, atMicroseconds: now).count
-                if count > 0 { found.append(record) }
+                if count > 0 {
+                    found.append(record)
+                    bytes += record.value.count
+                }
                 (visited, keys) = (visited + 1, keys + count)
                 return true
             }

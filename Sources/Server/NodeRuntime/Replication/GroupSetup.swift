@@ -39,6 +39,8 @@ enum GroupSetup {
         return RaftSettings(
             electionTimeoutTicks: timeout, heartbeatTicks: ticksPerHeartbeat,
             maxInflightBytes: inflightBytesMax, maxEntryBytes: RequestLimits.commandBytes,
+            // Each group keeps so much of what it has applied, and a member may have dozens.
+            cacheBytesMax: min(max(configuration.cacheBytes / 64, 2 << 20), 32 << 20),
             // `LogTrimmer` says when the log is too long.
             entriesKept: .max, entriesKeptForFollowers: .max,
             hibernationTicks: timeoutsUntilSleep * timeout,
