@@ -10,6 +10,14 @@ package final class DatabaseMetrics: Sendable {
         package var value: Int { count.load(ordering: .relaxed) }
     }
 
+    /// One of `IndexFlaws`. It has no id, which may be an NHS number.
+    package struct FlawedResource: Hashable, Sendable {
+        package var keyspace: String
+        package var type: String
+        package var revision: Int64
+        package var cause: String
+    }
+
     package let invalidRejected = Count()
     package let invalidAccepted = Count()
     package let emergencyRequests = Count()
@@ -28,8 +36,8 @@ package final class DatabaseMetrics: Sendable {
     package let verifiedRecords = Count()
     /// Entries of those indexes that differed from their records, until the next index pass.
     package let repairedIndexEntries = Count()
-    /// Records and custom parameters that the search indexes of this member's replicas could not take.
-    package let indexFailures = Count()
+    /// Those of this member's replicas.
+    package let flawedResources = Mutex<Set<FlawedResource>>([])
     /// Requests, by the rule that each has overridden.
     package let overrides = DatabaseMetrics.countsByRule()
     /// Requests that a rule would have refused or redacted, had the policy been enforced.

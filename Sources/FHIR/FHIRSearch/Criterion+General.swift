@@ -190,10 +190,10 @@ extension SearchView {
     func forEachLabelled(_ code: String, of type: String, _ body: (Resource) -> Void) throws {
         guard let parameter = Parameter.standard(code, of: type) else { return }
         try state?.watch(prefix: Bytes("\(type)/".utf8)) { !parameter.values(in: $0.node).isEmpty }
-        for hit in try unindexed(prefix: Bytes("\(type)/".utf8)) {
+        var range = TermRange.prefix(parameter.id)
+        for hit in try unindexed(prefix: Bytes("\(type)/".utf8), having: [[range]]) {
             if let shown = try screened(hit.stored(in: self), isLatest: isCurrent) { body(shown) }
         }
-        var range = TermRange.prefix(parameter.id)
         while isIndexed, let posting = try reader.postings(in: range).next() {
             if let resource = try resource(reader.derivedEntry(at: posting.position).key) {
                 body(resource)

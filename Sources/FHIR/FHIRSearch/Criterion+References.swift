@@ -416,7 +416,7 @@ extension SearchView {
     /// Up to `limit` resources of any type that have a relative reference to a key.
     package func referrers(of key: Bytes, limit: Int) throws -> [Hit] {
         try watch(linksTo: key)
-        var found = try unindexed(prefix: []).filter {
+        var found = try unindexed(prefix: [], having: clauses(linkingTo: [key])).filter {
             let resource = try $0.stored(in: self)
             return try IndexDefinition.referencedKeys(in: resource.node.json).contains(key)
                 && shows(resource, isLatest: isCurrent)

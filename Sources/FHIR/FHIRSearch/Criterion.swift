@@ -32,6 +32,9 @@ package struct Criterion {
     /// The stored text of a resource that matches has it.
     var hint: TextHint?
 
+    /// For `SearchView.unindexed`.
+    var clauses: [[TermRange]] { ((filters.map { [$0] } ?? []) + implied).map { $0.map(\.range) } }
+
     func located() throws -> Criterion { try locate?() ?? self }
 
     /// Joins criteria, and again once they are located.

@@ -25,9 +25,6 @@ package struct IndexDefinition: Sendable {
     /// Whether some entries had the date terms of another zone when the pass began.
     let changesZone: Bool
     package let unindexed: UnindexedParameters
-    /// The digests of the custom parameters that are searched without the index, because they would take a stored resource
-    /// beyond `termBytesMax`.
-    package let excluded: Set<UInt64>
     let changes: IndexChanges
     /// The same in every release of one `version`, so they are not stored.
     private let services: ServiceTerms
@@ -36,10 +33,9 @@ package struct IndexDefinition: Sendable {
     init(
         _ specs: [ParameterSpec], _ services: ServiceTerms, inherited: Set<UInt64>?,
         zone: LocalZone = .utc, changesZone: Bool = false,
-        unindexed: UnindexedParameters, excluded: Set<UInt64> = [],
+        unindexed: UnindexedParameters,
         changes: IndexChanges = IndexChanges()
     ) {
-        self.excluded = excluded
         self.unindexed = unindexed
         self.changes = changes
         self.services = services
@@ -72,16 +68,15 @@ package struct IndexDefinition: Sendable {
         else { return nil }
         // Without this member, the pass began over the entries of another version.
         let inherited: JSONValue? = json["inheritsVersion5"] == true ? json["inherited"] : nil
-        func digests(_ list: JSONValue?) -> Set<UInt64>? {
-            list?.array.map { Set($0.compactMap { $0.string.flatMap { UInt64($0) } }) }
-        }
         self.init(
             listed.compactMap(ParameterSpec.init), services,
-            inherited: digests(inherited),
+            inherited: inherited?.array.map {
+                Set($0.compactMap { $0.string.flatMap { UInt64($0) } })
+            },
             zone: zone, changesZone: json["changesZone"] == true,
             unindexed: UnindexedParameters(
                 Set(json["unindexed"]?.array?.compactMap(\.string) ?? [])),
-            excluded: digests(json["excluded"]) ?? [], changes: IndexChanges(json))
+            changes: IndexChanges(json))
     }
 
     var encoded: Bytes {
@@ -96,16 +91,12 @@ package struct IndexDefinition: Sendable {
         if !unindexed.names.isEmpty {
             json["unindexed"] = .array(unindexed.names.sorted().map { .string($0) })
         }
-        if !excluded.isEmpty {
-            json["excluded"] = .array(excluded.sorted().map { .string("\($0)") })
-        }
         changes.write(to: &json)
         return JSONValue.object(json).serialized()
     }
 
     func has(_ wanted: [ParameterSpec], _ omitted: UnindexedParameters) -> Bool {
-        wanted.map(\.digest).filter { !excluded.contains($0) } == specs.map(\.digest)
-            && omitted == unindexed
+        wanted.map(\.digest) == specs.map(\.digest) && omitted == unindexed
     }
 
     /// The types that the pass visits; nil for all records.
@@ -124,6 +115,14 @@ package struct IndexDefinition: Sendable {
     package func terms(of resource: JSONObject?, key: Bytes, references: ReferenceScan? = nil)
         -> DerivedTerms
     {
+        terms(of: resource, key: key, references: references, draining: nil)
+    }
+
+    /// - Parameter drain: takes the terms as they are computed, in any number, and the result is then nil.
+    func terms(
+        of resource: JSONObject?, key: Bytes, references: ReferenceScan?,
+        draining drain: (([Bytes]) -> Void)?
+    ) -> DerivedTerms {
         guard let resource,
             let node = FHIRNode(resource: .object(SubscriptionSecrets.masked(resource))),
             ResourceKey(key)?.type == node.type.name
@@ -138,6 +137,10 @@ package struct IndexDefinition: Sendable {
         let present = node.presentElements | 1
         var (bytes, measured): (Int, Int) = (0, 0)
         func fits() -> Bool {
+            if let drain {
+                drain(terms)
+                terms.removeAll(keepingCapacity: true)
+            }
             for at in measured..<terms.count { bytes += terms[at].count + 2 }
             measured = terms.count
             return bytes <= Self.termBytesMax
@@ -172,7 +175,7 @@ package struct IndexDefinition: Sendable {
         if scan.mayHaveOtherLinks || type == "Binary" {
             terms += ResourceLink.terms(of: node.json)
         }
-        guard fits() else { return DerivedTerms(key: key, terms: nil) }
+        guard fits(), drain == nil else { return DerivedTerms(key: key, terms: nil) }
         terms.sort { $0.lexicographicallyPrecedes($1) }
         var distinct: Int = 1
         for at in 1..<terms.count where terms[at] != terms[distinct - 1] {

@@ -26,7 +26,7 @@ extension Reindexing {
                 break
             }
             compared += 1
-            let terms: DerivedTerms = derive(record)
+            let terms: DerivedTerms = try keepingEntry(ifDamaged: derive(record), view)
             if let derived = terms.terms, hasEntry(record, derived) { continue }
             // A restore takes no mark from a point, so the cluster has derived an entry that has one.
             guard let stored = try reader.derivedTerms(of: record.key), terms.terms != stored,

@@ -51,28 +51,6 @@ package enum Reindexing {
         return (records, next)
     }
 
-    /// Indexes a record that is marked as failed, as earlier releases marked those with over 4 MiB of terms. If custom
-    /// parameters prevent that, it takes them out of the index instead. nil if neither helps.
-    package static func retry(_ record: Record, _ view: SearchView) throws -> (
-        command: DerivedCommand, excluded: [Parameter]
-    )? {
-        guard let state = view.indexState, let current = view.definition else { return nil }
-        let terms: DerivedTerms = current.terms(of: record)
-        if terms.terms != nil {
-            let entry = DerivedCommand.Entry(revision: record.modRevision, terms: terms)
-            return (.step(pass: state.pass, entries: [entry], advance: nil), [])
-        }
-        // Every write needs the terms of a unique parameter.
-        let large: [Parameter] = current.largeParameters(of: record.resource).filter {
-            $0.isCustom && !$0.spec.isUnique
-        }
-        return try large.isEmpty
-            ? nil
-            : begin(view, zone: current.zone, excluding: large.map(\.spec.digest)).map {
-                ($0, large)
-            }
-    }
-
     /// nil if the index is complete, or a pass has to wait for `nextVerification`.
     ///
     /// - Parameters:
@@ -84,14 +62,18 @@ package enum Reindexing {
     ) throws -> DerivedCommand? {
         // The rest of such an index may never arrive (docs/formats/ingestion.md, "Earlier restores").
         let restart: Bool = restart || view.indexState?.restoring?.isAbandoned == false
-        if let begin = try begin(view, zone: zone, restart: restart) { return begin }
+        if let new = try newDefinition(view, zone: zone, restart: restart) {
+            return .begin(
+                generation: new.generation, definition: new.encoded,
+                replacing: view.indexState?.pass ?? 0)
+        }
         guard let state = view.indexState, let current = view.definition else { return nil }
 
         var entries: [DerivedCommand.Entry] = []
         var bytes = 0
         var isFull: Bool { entries.count >= recordsMax || bytes >= bytesMax }
-        func add(_ record: Record) {
-            let terms = current.terms(of: record)
+        func add(_ record: Record) throws {
+            let terms = try keepingEntry(ifDamaged: current.terms(of: record), view)
             bytes +=
                 record.key.count + record.value.count
                 + (terms.terms ?? []).reduce(0) { $0 + $1.count }
@@ -101,7 +83,7 @@ package enum Reindexing {
         for key in try view.reader.unindexedKeys(
             limit: (recordsMax + 1) / 2) where !isFull
         {
-            if let record = try view.reader.record(key) { add(record) }
+            if let record = try view.reader.record(key) { try add(record) }
         }
         // A pass would replace forged entries before the verification has seen them.
         guard let from = state.cursor, !isFull, state.verification?.cursor == nil
@@ -110,10 +92,14 @@ package enum Reindexing {
         }
         var next: Bytes?
         for range in current.changes.ranges(from: from) where next == nil {
+            var failure: (any Error)?
             try view.reader.forEachRecord(in: range) { record in
-                if isFull { next = record.key } else { add(record) }
-                return next == nil
+                do { if isFull { next = record.key } else { try add(record) } } catch {
+                    failure = error
+                }
+                return next == nil && failure == nil
             }
+            if let failure { throw failure }
         }
         if current.visitedTypes != nil {
             entries = try entries.map { try emptied(ifStored: $0, view) }
@@ -123,6 +109,18 @@ package enum Reindexing {
         return .step(
             pass: state.pass, entries: entries,
             advance: DerivedCommand.Advance(from: from, to: next))
+    }
+
+    /// The writer of a damaged record may have derived its entry before the damage, so those terms stay.
+    static func keepingEntry(ifDamaged derived: DerivedTerms, _ view: SearchView) throws
+        -> DerivedTerms
+    {
+        guard let terms = derived.terms, terms.first == Term.damaged,
+            let stored = try view.reader.derivedTerms(of: derived.key)
+        else { return derived }
+        let both: [Bytes] = Set(terms + stored).sorted { $0.lexicographicallyPrecedes($1) }
+        let fits: Bool = both.reduce(0) { $0 + $1.count + 2 } <= IndexDefinition.termBytesMax
+        return fits ? DerivedTerms(key: derived.key, terms: both) : derived
     }
 
     /// An entry without a revision only counts as visited.
@@ -137,26 +135,14 @@ package enum Reindexing {
     }
 
     /// nil if no new pass is needed.
-    private static func begin(
-        _ view: SearchView, zone: LocalZone, restart: Bool = false, excluding more: [UInt64] = []
-    ) throws -> DerivedCommand? {
-        try newDefinition(view, zone: zone, restart: restart, excluding: more).map {
-            .begin(
-                generation: $0.generation, definition: $0.encoded,
-                replacing: view.indexState?.pass ?? 0)
-        }
-    }
-
     private static func newDefinition(
-        _ view: SearchView, zone local: LocalZone, restart: Bool, excluding more: [UInt64]
+        _ view: SearchView, zone local: LocalZone, restart: Bool
     ) throws -> IndexDefinition? {
         var (specs, unindexed) = (
             view.definition?.specs ?? [], view.definition?.unindexed ?? UnindexedParameters()
         )
-        var excluded: Set<UInt64> = view.definition?.excluded ?? []
         do {
             (specs, unindexed) = try view.wantedParameters()
-            excluded = restart ? [] : excluded.union(more).intersection(specs.map(\.digest))
         } catch let error as SearchError where error.kind == .indexing {
             // The SearchParameters are too many to read before they are indexed themselves.
         }
@@ -168,13 +154,9 @@ package enum Reindexing {
         // The verification derives the entries by the definition that they were made with.
         if state.verification?.cursor != nil {
             (specs, unindexed, zone) = (current.specs, current.unindexed, current.zone)
-            excluded = current.excluded
         }
         let visitsAll: Bool = restart || current.zone.name != zone.name
-        guard visitsAll || excluded != current.excluded || !current.has(specs, unindexed) else {
-            return nil
-        }
-        specs.removeAll { excluded.contains($0.digest) }
+        guard visitsAll || !current.has(specs, unindexed) else { return nil }
         let changes = IndexChanges(
             from: current, in: state, to: specs, unindexed, visitsAll: visitsAll)
         // Another version of the zone's rules would change the terms of every type.
@@ -182,7 +164,7 @@ package enum Reindexing {
         return IndexDefinition(
             specs, view.serviceTerms, inherited: current.complete(in: state), zone: zone,
             changesZone: current.zone != zone || current.changesZone && state.cursor != nil,
-            unindexed: unindexed, excluded: excluded, changes: changes)
+            unindexed: unindexed, changes: changes)
     }
 }
 
@@ -190,14 +172,31 @@ extension Record {
     fileprivate var resource: JSONObject? {
         ResourceKey(key).flatMap { Resource.parse(value, as: $0, revision: modRevision) }
     }
+
+    fileprivate var readableResource: JSONObject? {
+        if let resource { return resource }
+        guard !matchesChecksum, let name = ResourceKey(key) else { return nil }
+        var tree: JSONObject = DamagedText.members(of: value)
+        (tree["resourceType"], tree["id"]) = (.string(name.type), .string(name.id))
+        return tree
+    }
 }
 
 extension IndexDefinition {
-    fileprivate func terms(of record: Record) -> DerivedTerms {
-        let resource = record.resource
-        var terms = terms(of: resource, key: record.key)
-        // Searches then read it and report the damage, instead of taking it for absent.
-        if resource == nil, !record.matchesChecksum { terms.terms = nil }
-        return terms
+    /// A damaged resource gets the terms of its readable members, so that the searches which it may match report the damage.
+    func terms(of record: Record) -> DerivedTerms {
+        var derived: DerivedTerms = terms(of: record.readableResource, key: record.key)
+        if !record.matchesChecksum, ResourceKey(record.key) != nil {
+            derived.terms?.insert(Term.damaged, at: 0)
+        }
+        return derived
+    }
+
+    func outline(of record: Record) -> TermOutline {
+        var builder = TermOutline.Builder()
+        _ = terms(of: record.readableResource, key: record.key, references: nil) {
+            for term in $0 { builder.add(term) }
+        }
+        return builder.outline
     }
 }

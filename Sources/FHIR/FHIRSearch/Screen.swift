@@ -105,10 +105,11 @@ package final class Screen {
             try !view.patientRecords.followsRegistry(),
             let security = Parameter.standard("_security", of: "Patient")
         else { return true }
-        var labelled = try view.reader.terms(
-            in: .prefix(Term.make(security.id, .token, "V".utf8, "")), descending: false)
+        let label: TermRange = .prefix(Term.make(security.id, .token, "V".utf8, ""))
+        var labelled = try view.reader.terms(in: label, descending: false)
         let found =
-            try labelled.next() != nil || !view.unindexed(prefix: Bytes("Patient/".utf8)).isEmpty
+            try labelled.next() != nil
+            || !view.unindexed(prefix: Bytes("Patient/".utf8), having: [[label]]).isEmpty
             || IdentityRecord.Kind.veryRestricted.exists(in: view.reader)
         hidesNames = found
         return found

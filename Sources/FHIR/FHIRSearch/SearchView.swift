@@ -72,6 +72,8 @@ package final class SearchView {
     package var registryLink: (any RegistryLink)?
     /// One of its lookups has found an invalidated patient, so the response may need a notice.
     package internal(set) var hasMetInvalidated = false
+    /// nil if the index describes every stored resource fully, as far as this member knows.
+    package var flaws: FlawReads?
     package var parsed: ParsedResources?
     package var memory: (any ViewMemory)?
     /// The stored bytes of all resources that it has parsed.
@@ -111,6 +113,7 @@ package final class SearchView {
     private var retainedBytes = 0
     private var replaced: [Bytes]?
     private var unindexedByPrefix: [Bytes: [Hit]] = [:]
+    private var outlinedByPrefix: [Bytes: [(key: Bytes, terms: TermOutline)]] = [:]
     private var customByCode: [String: [Parameter]] = [:]
 
     /// - Parameters:
@@ -285,8 +288,27 @@ package final class SearchView {
     }
 
     /// The resources under a key prefix that the index does not describe at this revision, hidden ones included.
-    func unindexed(prefix: Bytes) throws -> [Hit] {
+    ///
+    /// - Parameter clauses: the caller needs only the resources that have a term in each. Others may be returned too.
+    func unindexed(prefix: Bytes, having clauses: @autoclosure () -> [[TermRange]]) throws -> [Hit]
+    {
+        let hits: [Hit] = try unindexedWithoutOutline(prefix: prefix)
+        return try flaws == nil ? hits : hits + outlined(prefix: prefix, having: clauses())
+    }
+
+    /// Call it after `unindexedWithoutOutline`.
+    func outlined(prefix: Bytes, having clauses: [[TermRange]]) throws -> [Hit] {
+        try (outlinedByPrefix[prefix] ?? []).compactMap { key, terms in
+            try clauses.allSatisfy { $0.contains(where: terms.mayHave) }
+                ? storedResource(key, at: revision, isCandidate: true).map { Hit($0, in: self) }
+                : nil
+        }
+    }
+
+    /// Leaves out those with a `TermOutline`, which have not changed since the view's revision.
+    func unindexedWithoutOutline(prefix: Bytes) throws -> [Hit] {
         if let known = unindexedByPrefix[prefix] { return known }
+        if let flaws, flaws.known.hasDamage(under: prefix) { flaws.hasPassedDamage = true }
         guard let reader = ownReader?.latest, let memo else { return [] }
         let limit = limits.unindexedMax
         let live =
@@ -296,7 +318,14 @@ package final class SearchView {
         guard live.count <= limit else { throw indexing }
         // The memo keeps this result.
         if live.isEmpty, isIndexed, isCurrent, cut.late.isEmpty { return [] }
-        let keys = Set(live).union(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
+        var keys = Set(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
+        for key in live where !keys.contains(key) {
+            if let terms = try flaws?.known.outline(of: key, in: self) {
+                outlinedByPrefix[prefix, default: []].append((key, terms))
+            } else {
+                keys.insert(key)
+            }
+        }
         let hits = try keys.compactMap {
             try storedResource($0, at: revision, isCandidate: true).map { Hit($0, in: self) }
         }

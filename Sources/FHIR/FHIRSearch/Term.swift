@@ -23,6 +23,9 @@ enum Term {
     /// In place of a type: the term names the target of any reference.
     static let anyReference: UInt8 = 0xFE
 
+    /// Every resource whose record fails its checksum has it. No type has the number 0.
+    static let damaged: Bytes = [0]
+
     /// The byte after the parameter's ID.
     enum Tag: UInt8 {
         case string = 1

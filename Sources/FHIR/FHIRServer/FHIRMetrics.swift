@@ -193,10 +193,14 @@ package final class FHIRMetrics: Sendable {
                 "spine_fhir_repaired_index_entries",
                 "Entries of restored search indexes that differed from their resources.",
                 database.repairedIndexEntries.value),
-            .gauge(
-                "spine_fhir_index_failures",
-                "Stored resources and custom parameters that the search index could not take.",
-                database.indexFailures.value),
+            MetricLine(
+                name: "spine_fhir_flawed_resource",
+                help:
+                    "1 for a resource on this member that is damaged, or too large for the search index.",
+                type: "gauge",
+                samples: database.flawedResources.withLock { $0 }.map {
+                    #"keyspace="\#($0.keyspace)",type="\#($0.type)",revision="\#($0.revision)",cause="\#($0.cause)""#
+                }.sorted().map { ($0, "1") }),
             .gauge(
                 "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
                 inFlight.value),

@@ -40,12 +40,19 @@ extension Examination {
     }
 
     mutating func checkSearchParameters() {
-        if facts.scrapes.contains(where: { $0.value("spine_fhir_index_failures") ?? 0 > 0 }) {
+        for labels in facts.scrapes.flatMap({ $0["spine_fhir_flawed_resource"] }).map(\.labels) {
+            guard let keyspace = labels["keyspace"], let type = labels["type"],
+                let revision = labels["revision"], let cause = labels["cause"]
+            else { continue }
+            let remedy: String =
+                cause == "damaged"
+                ? "Searches that find it fail, and the others of its type warn. Rewrite it from its source"
+                : "Searches that it may match are slow. Shorten or delete it"
             report(
-                .warning, nil, "a stored resource is damaged or too large for the search index",
+                .warning, nil, "the \(type) at revision \(revision) of \(keyspace) is \(cause)",
                 action:
-                    "Some searches of its type are slow. The leader's log names the resource, and any SearchParameter that was left out for it. Shorten or delete either, and then `POST $reindex`.",
-                .upgrades)
+                    "\(remedy). `spinectl watch --keyspace \(keyspace) --prefix \(type)/ --rev \(revision) --count 1` prints it.",
+                .integrity)
         }
         let metric = "spine_fhir_faulty_search_parameters"
         guard facts.scrapes.flatMap({ $0[metric] }).contains(where: { $0.value > 0 }) else {

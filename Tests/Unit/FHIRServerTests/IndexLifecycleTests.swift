@@ -196,7 +196,7 @@ import Testing
                             key: Bytes("Patient/p".utf8), value: Bytes("{".utf8), checksum: 1))
                 ]))
             try await fhir.index()
-            #expect(try await fhir.ids("Patient?active=true") == "500")
+            try await fhir.expect(rules: "Patient?active=true -> outcome\nPatient?_id=p -> 500")
         }
     }
 

@@ -1,11 +1,12 @@
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
+import HTTPTypes
 import JSON
-import Logging
 import Primitives
 import RecordModel
 import RecordStore
+import Synchronization
 import Testing
 
 /// A resource is indexed whole, or its write is refused.
@@ -72,42 +73,90 @@ import Testing
         }
     }
 
-    @Test func aNewParameterLeavesTheIndexInsteadOfAStoredResource() async throws {
-        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
-            #expect(try await fhir.put("Basic/b", Self.basic).status == 201)
-            try await fhir.store(
-                "SearchParameter/small 'status':'active','code':'small','base':['Basic'],'type':'token','expression':'Basic.code'"
-            )
-            try await Self.define(copies: 20, fhir)
-            func definition() throws -> IndexDefinition? {
-                try SearchView(fhir.service.reader()).definition
-            }
-            #expect(try Self.failed(fhir) == [] && definition()?.excluded.count == 20)
-            try await fhir.expect(
-                rules: "Basic?small=k -> b\nBasic?c7:below=4999- -> b\nBasic?c7:below=5000- ->")
-            #expect(try await fhir.put("Basic/b", Self.basic).status == 200)
-            try await fhir.expect("204 DELETE Basic/b\n202 POST $reindex")
-            try await fhir.index()
-            #expect(try definition()?.excluded == [])
+    private static func resourcesRead(_ query: String, _ fhir: FHIRClient) async throws
+        -> Substring?
+    {
+        let reply = try await fhir.get(query, ["Prefer": "explain"])
+        return reply.headers[HTTPField.Name("X-Search-Plan")!]?.split(separator: "=").last
+    }
+
+    private static func flaws(_ fhir: FHIRClient) -> [String] {
+        fhir.settings.database.metrics.flawedResources.withLock {
+            $0.map { "\($0.type) \($0.cause)" }
         }
     }
 
-    @Test func aStoredResourceThatNoEntryHoldsIsFoundAndReported() async throws {
+    @Test func aStoredResourceThatNoEntryHoldsCostsOnlyTheSearchesThatItMayMatch() async throws {
         try await withIndexedFHIR({ $0.validation = .off }) { fhir in
-            // Each word of a name has terms for several parameters.
-            let words: String = (0..<64).map { "w\($0)" }.joined(separator: " ")
-            let name: JSONValue = ["given": .array(Array(repeating: .string(words), count: 7_000))]
+            #expect(try await fhir.put("Basic/b", Self.basic).status == 201)
+            try await Self.define(copies: 20, fhir)
+            #expect(try Self.failed(fhir).count == 1 && Self.flaws(fhir) == ["Basic too large"])
+            try await fhir.store("Basic/other 'code':{'coding':[{'code':'j'}]}")
+            let values: [String] = [0, 7, 2_500, 4_999].compactMap { Self.long($0).string }
+            try await fhir.expect(
+                rules: values.map { "Basic?c7=\($0) -> b\n" }.joined() + """
+                    Basic?c7:below=4999- -> b
+                    Basic?c7:below=5000- ->
+                    Basic?code=k -> b
+                    Basic?code:not=j -> b
+                    Basic?c19:missing=false -> b
+                    Basic?_sort=-_id -> other b
+                    """)
+            for query in [
+                "code=none", "c7=urn:none", "_profile=urn:none", "subject=Patient/p",
+                "code=k&c0=urn:none",
+            ] {
+                #expect(try await Self.resourcesRead("Basic?" + query, fhir) == "0", "\(query)")
+            }
+            // The indexer has not seen this version, so the outline must not decide.
             try Self.storeWithoutTerms(
-                ["resourceType": "Patient", "id": "p", "name": [name]], at: "Patient/p", fhir)
-            let indexer = FHIRIndexer(
-                records: fhir.service, settings: fhir.settings.database,
-                logger: Logger(label: "test"))
-            #expect(try await !indexer.step())
-            #expect(fhir.settings.database.metrics.indexFailures.value == 1)
-            try await fhir.expect(rules: "Patient?given=w0 -> p")
-            try await fhir.store("Patient/p")
-            #expect(try await !indexer.step())
-            #expect(fhir.settings.database.metrics.indexFailures.value == 0)
+                ["resourceType": "Basic", "id": "b", "code": ["coding": [["code": "new"]]]],
+                at: "Basic/b", fhir)
+            try await fhir.expect(rules: "Basic?code=new -> b")
+            try await fhir.index()
+            #expect(try Self.failed(fhir) == [] && Self.flaws(fhir) == [])
+        }
+    }
+
+    private static let flag: String =
+        #"{"resourceType":"Flag","id":"f","status":"active","code":{"text":"a \"b\", {c"},"subject":{"reference":"Patient/ada"},"author":{"reference":"Device/d"}}"#
+
+    /// - Parameter terms: those that its writer has derived; nil leaves them to the indexer.
+    private static func storeDamaged(_ text: String, terms: [Bytes]?, _ fhir: FHIRClient) throws {
+        let put = PutRequest(key: Bytes("Flag/f".utf8), value: Bytes(text.utf8), checksum: 1)
+        let generation: UInt64 = try #require(try fhir.service.reader().derivedState()).generation
+        let command = DerivedCommand.txn(
+            TxnRequest(success: [.put(put)]), generation: generation,
+            terms: terms.map { [DerivedTerms(key: put.key, terms: $0)] } ?? [], guards: [])
+        try fhir.service.apply(.derived(command), nil)
+    }
+
+    /// Wherever the damage is, no search for its patient may pass as complete, and another patient's must work.
+    @Test(arguments: [false, true]) func aDamagedResourceFailsOnlyTheSearchesThatFindIt(
+        hasEntry: Bool
+    ) async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            try await fhir.store("Flag/g 'subject':{'reference':'Patient/ben'}\nBasic/b")
+            #expect(
+                try await fhir.put("Flag/f", JSONParser.parse(Bytes(Self.flag.utf8))).status == 201)
+            let written: [Bytes]? = try fhir.service.reader().derivedTerms(of: Bytes("Flag/f".utf8))
+            let subject: Range<String.Index> = try #require(
+                Self.flag.firstRange(of: #""subject":{"reference":"Patient/ada"}"#))
+            for at in Self.flag.indices {
+                var text: String = Self.flag
+                text.replaceSubrange(at...at, with: "~")
+                try Self.storeDamaged(text, terms: hasEntry ? written : nil, fhir)
+                if hasEntry { try await fhir.expect("202 POST $reindex") }
+                try await fhir.index()
+                let own: String = try await fhir.ids("Flag?patient=ada")
+                #expect(
+                    own == "500" || own == "outcome" && !hasEntry && subject.contains(at), "\(text)"
+                )
+                let other: String = try await fhir.ids("Flag?patient=ben")
+                #expect(other.split(separator: " ").sorted() == ["g", "outcome"], "\(text)")
+            }
+            try await fhir.expect(rules: "Basic -> b")
+            #expect(Self.flaws(fhir).contains("Flag damaged"))
         }
     }
 }

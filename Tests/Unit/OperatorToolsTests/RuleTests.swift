@@ -98,7 +98,12 @@ import Testing
             "warning certificates n2 signatures"
         ),
         (["spine_fhir_faulty_search_parameters": 1], "warning keyspaces - upgrades"),
-        (["spine_fhir_index_failures": 1], "warning keyspaces - upgrades"),
+        (
+            [
+                #"spine_fhir_flawed_resource{keyspace="fhir",type="Flag",revision="7",cause="damaged"}"#:
+                    1
+            ], "warning keyspaces - integrity"
+        ),
         ([#"spine_fhir_closed_copy{base="fhir"}"#: 1], "warning keyspaces - mirror"),
         (["spine_fhir_unverified_indexes": 1], "warning keyspaces - recovery"),
         (["spine_fhir_repaired_index_entries": 2], "critical keyspaces - recovery"),

@@ -27,10 +27,6 @@ package struct FHIRIndexer: Sendable {
         let found = Mutex((ofRecovery: false, ofReview: false, arePending: false))
         let hasClosedCopy = Atomic(false)
         let isPacking = Atomic(false)
-        /// Its share of `indexFailures`.
-        let failures = Atomic<Int>(0)
-        /// The failed records that the leader could not index either, in this pass and state of verification.
-        let givenUp = Mutex<(pass: UInt64, isVerifying: Bool, keys: Set<Bytes>)>((0, false, []))
         let verification = Mutex<DerivedIndexState.Verification?>(nil)
         /// Only the leader has one, and only during a verification.
         let window = Mutex<VerificationWindow?>(nil)
@@ -58,7 +54,7 @@ package struct FHIRIndexer: Sendable {
         defer { (held, reviewed) = (0, 0) }
         defer { report(faults: 0, in: nil) }
         defer { report(verification: nil) }
-        defer { report(failures: 0) }
+        defer { report(flaws: nil) }
         defer { report(hasClosedCopy: false) }
         while !Task.isCancelled {
             let status = records.status
@@ -96,9 +92,28 @@ package struct FHIRIndexer: Sendable {
         if new?.cursor == nil { marks.window.withLock { $0 = nil } }
     }
 
-    private func report(failures count: Int) {
-        let before: Int = marks.failures.exchange(count, ordering: .relaxed)
-        partition.db.settings.metrics.indexFailures.add(count - before)
+    private func report(flaws new: IndexFlaws?) {
+        let old: IndexFlaws? = partition.caches.flaws.withLock { exchange(&$0, with: new) }
+        let (before, after) = (Set(old?.all ?? []), Set(new?.all ?? []))
+        guard before != after else { return }
+        let db: Database = partition.db
+        let keyspace: String = db.layout.count > 1 ? "\(db.mount).\(partition.number)" : db.mount
+        func described(_ flaw: IndexFlaws.Flaw) -> DatabaseMetrics.FlawedResource {
+            DatabaseMetrics.FlawedResource(
+                keyspace: keyspace, type: ResourceKey(flaw.key)?.type ?? "",
+                revision: flaw.revision.rawValue, cause: flaw.isDamaged ? "damaged" : "too large")
+        }
+        db.settings.metrics.flawedResources.withLock {
+            $0 = $0.subtracting(before.map(described)).union(after.map(described))
+        }
+        for flaw in after.subtracting(before).map(described) {
+            logger.warning(
+                "a stored resource cannot be indexed whole; run spinectl doctor",
+                metadata: [
+                    "keyspace": "\(keyspace)", "type": "\(flaw.type)",
+                    "revision": "\(flaw.revision)", "cause": "\(flaw.cause)",
+                ])
+        }
     }
 
     private func report(hasClosedCopy new: Bool) {
@@ -157,11 +172,11 @@ package struct FHIRIndexer: Sendable {
             {
                 report(faults: count, in: generation)
             }
-            let failed: [Bytes] = try $0.reader.unindexedKeys(
-                pending: false, failed: true, limit: $0.limits.unindexedMax)
-            report(failures: failed.count + ($0.definition?.excluded.count ?? 0))
+            let flaws = try IndexFlaws($0, earlier: partition.caches.flaws.withLock { $0 })
+            report(flaws: flaws)
             guard status.isLeader else { return nil }
-            return try retry(failed, in: $0)
+            // A failed record comes before a pass, because every search of its type reads it meanwhile.
+            return try flaws?.repair
                 ?? Reindexing.nextCommand(
                     $0, zone: partition.db.settings.zone, recordsMax: recordsMax)
         }
@@ -188,42 +203,6 @@ package struct FHIRIndexer: Sendable {
         case .step, .txn, .pack, .verify: break
         }
         return true
-    }
-
-    /// Failed records come before a pass, because every search of their type reads them.
-    private func retry(_ failed: [Bytes], in view: SearchView) throws -> DerivedCommand? {
-        guard !failed.isEmpty, let state = view.indexState, view.definition != nil else {
-            return nil
-        }
-        let isVerifying: Bool = state.verification?.cursor != nil
-        let givenUp: Set<Bytes> = marks.givenUp.withLock {
-            if ($0.pass, $0.isVerifying) != (state.pass, isVerifying) {
-                $0 = (state.pass, isVerifying, [])
-            }
-            return $0.keys
-        }
-        for key in failed where !givenUp.contains(key) {
-            guard let record = try view.reader.record(key) else { continue }
-            let next = try Reindexing.retry(record, view)
-            if let next, next.excluded.isEmpty { return next.command }
-            try view.checkWanted()
-            let time: String = Moment.instant(microseconds: record.timestamp.microseconds)
-            var fields: Logger.Metadata = [
-                "resource": "\(ResourceKey(key)?.type ?? "")?_lastUpdated=\(time)"
-            ]
-            if let next {
-                fields["parameters"] = "\(next.excluded.map(\.code).joined(separator: ","))"
-                logger.warning(
-                    "search parameters are not indexed, because a resource has too many values for them",
-                    metadata: fields)
-                return next.command
-            }
-            logger.warning(
-                "a stored resource is damaged or too large for the search index, so every search of its type reads it",
-                metadata: fields)
-            marks.givenUp.withLock { _ = $0.keys.insert(key) }
-        }
-        return nil
     }
 
     /// Takes one step of the comparison of a restored index with its records.

@@ -104,6 +104,7 @@ package struct SearchsetPage: Sendable, HoldsRecords {
         matches = found.filter { asked.shownTypes?.contains($0.key.type) != false }
         added = try asked.additions?(view, found) ?? (included, nil)
         noteHolds(view.holdReads?.hasWithheld == true)
+        noteDamage(view.flaws?.hasPassedDamage == true)
         metHolds = view.hasMetMarks || view.hasMetInvalidated
     }
 
@@ -111,4 +112,7 @@ package struct SearchsetPage: Sendable, HoldsRecords {
         if haveWithheld, !notices.contains(HoldScreen.notice) { notices.append(HoldScreen.notice) }
     }
 
+    mutating func noteDamage(_ wasPassed: Bool) {
+        if wasPassed, !notices.contains(FlawReads.notice) { notices.append(FlawReads.notice) }
+    }
 }

@@ -21,6 +21,8 @@ package final class FHIRCaches: Sendable {
         (cache: LoadedDefinitions(), from: Revision.none, through: Revision.none))
 
     private let unique = Mutex(UniqueParameters())
+    /// As of the indexer's last step.
+    let flaws = Mutex<IndexFlaws?>(nil)
     let totals = CountedTotals()
     let spans = SpanCache()
     /// For a plain base.
@@ -92,6 +94,7 @@ package final class FHIRCaches: Sendable {
             if known.state?.pass == state.pass { return known.definition }
             return try reader.derivedDefinition().flatMap { IndexDefinition(decoding: $0, terms) }
         }
+        view.flaws = flaws.withLock { $0 }.map(FlawReads.init)
         if view.memo === known.memo { return view }
         let seen = Index(
             state: view.indexState, definition: view.definition, memo: view.memo,
@@ -124,29 +127,5 @@ package final class FHIRCaches: Sendable {
             : (LoadedDefinitions(), view.revision, view.revision)
         profiles.withLock { if $0.through < view.revision { $0 = new } }
         return new.0
-    }
-}
-
-extension RecordReader {
-    /// Beyond this many changes, loading the definitions again is cheaper than looking for a changed one.
-    private static let changesMax = 20_000
-
-    /// False if a key under one of the prefixes may have changed between the revisions.
-    func isUnchanged(_ prefixes: [Bytes], after first: Revision, through last: Revision) throws
-        -> Bool
-    {
-        guard first >= historyFloor, first > .none, first <= last,
-            last.rawValue - first.rawValue <= Self.changesMax
-        else { return false }
-        let log = try changeLog(
-            in: .first(of: first.next) ..< .first(of: last.next), descending: false)
-        var count = 0
-        while let change = try log.next() {
-            count += 1
-            if count > Self.changesMax || prefixes.contains(where: change.key.starts(with:)) {
-                return false
-            }
-        }
-        return true
     }
 }

@@ -244,7 +244,8 @@ extension SearchView {
         guard hits.count <= limit else { return nil }
         let prefixes: [Bytes] = types.isEmpty ? [[]] : types.map { Bytes("\($0)/".utf8) }
         return try hits
-            + prefixes.flatMap { try unindexed(prefix: $0) }.filter {
+            + prefixes.flatMap { try unindexed(prefix: $0, having: clauses(linkingTo: [key])) }
+            .filter {
                 try $0.resource(in: self).links(to: key)
             }
     }

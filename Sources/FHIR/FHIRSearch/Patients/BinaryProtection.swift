@@ -187,7 +187,9 @@ extension PatientRecords {
             let indexed: [Bytes] = try view.positions(linkingTo: key, limit: .max).map {
                 try view.reader.derivedEntry(at: $0).key
             }
-            let others: [Bytes] = try view.unindexed(prefix: Bytes("Binary/".utf8)).map(\.key)
+            let others: [Bytes] = try view.unindexed(
+                prefix: Bytes("Binary/".utf8), having: view.clauses(linkingTo: [key])
+            ).map(\.key)
             let found: [Bytes] = try (indexed + others + view.foreignDependents(of: key)).filter {
                 try $0.starts(with: "Binary/".utf8) && current($0)?.tree.securityContext?.key == key
             }

@@ -85,7 +85,7 @@ extension PatientRecords {
     private func candidates(of type: String, for ids: Set<String>) throws -> Set<Bytes>? {
         let prefix = Bytes("\(type)/".utf8)
         // These include the resources that have changed since the view's revision.
-        var keys = Set(try view.unindexed(prefix: prefix).map(\.key))
+        var keys = Set(try view.unindexedWithoutOutline(prefix: prefix).map(\.key))
         for id in ids.sorted() {
             guard view.work <= view.limits.workMax / 2 else { return nil }
             keys.formUnion(try candidates(of: type, for: id))
@@ -160,7 +160,8 @@ extension PatientRecords {
                 if !view.isCurrent {
                     selection.unindexed = try view.unindexed(
                         prefix: Bytes("\(type)/".utf8),
-                        naming: claimedNumbers(of: id).union([id]).map(SearchView.patientKey))
+                        naming: claimedNumbers(of: id).union([id]).map(SearchView.patientKey),
+                        having: criterion.clauses)
                 }
                 var hits: [Hit] = []
                 try view.visitAll(selection, streams: false) {
@@ -387,9 +388,16 @@ extension SearchView {
     }
 
     /// Those of the `unindexed` resources that link to one of the keys, or mention one of those Patients.
-    func unindexed(prefix: Bytes, naming keys: [Bytes]) throws -> [Hit] {
-        let all: [Hit] = try unindexed(prefix: prefix)
-        guard !all.isEmpty else { return [] }
+    ///
+    /// - Parameter given: decides on the resources with an outline; nil for a link to one of the keys.
+    func unindexed(prefix: Bytes, naming keys: [Bytes], having given: [[TermRange]]? = nil) throws
+        -> [Hit]
+    {
+        let all: [Hit] = try unindexedWithoutOutline(prefix: prefix)
+        let large: [Hit] =
+            try flaws == nil
+            ? [] : outlined(prefix: prefix, having: given ?? clauses(linkingTo: keys))
+        guard !all.isEmpty else { return large }
         if unindexedByTarget[prefix] == nil {
             var index: [Bytes: [Hit]] = [:]
             for hit in all {
@@ -404,9 +412,10 @@ extension SearchView {
             unindexedByTarget[prefix] = index
         }
         var seen: Set<Bytes> = []
-        return keys.flatMap { unindexedByTarget[prefix]?[$0] ?? [] }.filter {
-            seen.insert($0.key).inserted
-        }
+        return large
+            + keys.flatMap { unindexedByTarget[prefix]?[$0] ?? [] }.filter {
+                seen.insert($0.key).inserted
+            }
     }
 
     /// The Binaries and Provenances in other partitions that may be filed through the key.
@@ -424,6 +433,10 @@ extension SearchView {
     /// An indexed resource that links to the key has one of these.
     func terms(linkingTo key: Bytes) -> [Bytes] {
         [Term.referring(to: key), ResourceLink.term(key)]
+    }
+
+    func clauses(linkingTo keys: [Bytes]) -> [[TermRange]] {
+        [keys.flatMap(terms(linkingTo:)).map(TermRange.exact)]
     }
 
     /// The indexed resources that may link to a key, up to `limit` for each kind of link.

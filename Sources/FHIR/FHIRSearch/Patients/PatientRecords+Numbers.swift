@@ -135,7 +135,8 @@ extension PatientRecords {
         guard isFarBehind else { return own.map(\.key) }
         let replaced: [IndexTerm: [Bytes]] =
             try replacedPatients
-            ?? view.unindexed(prefix: Bytes("Patient/".utf8)).reduce(into: [:]) { found, hit in
+            ?? view.unindexedWithoutOutline(prefix: Bytes("Patient/".utf8)).reduce(into: [:]) {
+                found, hit in
                 for term in try hit.stored(in: view).record.terms {
                     found[term, default: []].append(hit.key)
                 }
@@ -153,7 +154,8 @@ extension PatientRecords {
             guard let reader = view.ownReader,
                 let criterion = try view.criterion("identifier", token, of: "Patient")
             else { return [] }
-            var hits: [Hit] = try view.unindexed(prefix: Bytes("Patient/".utf8))
+            var hits: [Hit] = try view.unindexed(
+                prefix: Bytes("Patient/".utf8), having: criterion.clauses)
             let most: Int = hits.count + Self.claimantsMax
             for filter in criterion.filters ?? [] where view.isIndexed {
                 try view.chargeSeek()

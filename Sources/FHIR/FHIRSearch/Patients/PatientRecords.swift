@@ -251,7 +251,7 @@ extension SearchView {
             }
         }
         (newest.partitions, newest.readsNewest) = (partitions, partitions?.known.isPast == true)
-        newest.formerBase = formerBase
+        (newest.formerBase, newest.flaws) = (formerBase, flaws)
         newest.state = try state.map {
             try PartitionState($0.present, at: nil, moment: nil, isPast: false)
         }

@@ -22,7 +22,7 @@ extension SearchView {
     /// That is so for most patients, and the proof usually takes one or two seeks of one iterator.
     func mayHaveLink(toPatient id: String) throws -> Bool {
         guard traits.isAllLocal, state == nil, isIndexed, let ownReader,
-            try unindexed(prefix: Self.patientPrefix).isEmpty
+            try unindexed(prefix: Self.patientPrefix, having: [[.prefix(Self.linkID)]]).isEmpty
         else { return true }
         let relative: Bytes = Term.make(Self.linkID, .reference, id.utf8, "Patient")
         // A URL or an identifier counts only as an NHS number.

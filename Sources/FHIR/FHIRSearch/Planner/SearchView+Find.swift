@@ -231,7 +231,8 @@ extension SearchView {
         var examined =
             try keys?.filter { $0.starts(with: prefix) }.compactMap {
                 try hit(key: $0, inOwnPartition: foreignWindow == nil)
-            } ?? selection.unindexed ?? unindexed(prefix: prefix)
+            } ?? selection.unindexed
+            ?? unindexed(prefix: prefix, having: criteria.flatMap(\.clauses))
         if keys == nil, foreignWindow?.isEmpty == false {
             guard
                 let foreign = try selection.foreign

@@ -171,7 +171,8 @@ package struct UniquenessCheck {
             }
             unsurveyed.append(unique)
         }
-        var keys = Set(try view.unindexed(prefix: prefix).map(\.key))
+        var keys = Set(
+            try view.unindexed(prefix: prefix, having: [gained.map { .exact($0.term) }]).map(\.key))
         for term in Set(gained.map(\.term)) {
             try view.chargeSeek()
             let postings = try view.reader.postings(of: term, in: view.positions, descending: false)

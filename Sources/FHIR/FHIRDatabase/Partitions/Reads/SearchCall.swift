@@ -35,6 +35,7 @@ struct SearchCall: PagedCall {
         /// A recovery hold has withheld a resource, or may affect a condition's match.
         var hasWithheld = false
         var metHolds = false
+        var hasPassedDamage = false
         /// That of the view. Only a plain base needs it, so it is not sent.
         var revision = Revision.none
 
@@ -55,6 +56,7 @@ struct SearchCall: PagedCall {
             chained += other.chained
             counted = counted.flatMap { own in other.counted.map { own + $0 } }
             metHolds = metHolds || other.metHolds
+            hasPassedDamage = hasPassedDamage || other.hasPassedDamage
         }
     }
 
@@ -93,6 +95,7 @@ struct SearchCall: PagedCall {
         {
             replica.db = partition.db.relaxingHolds(to: .unscreened)
         }
+        let isLevelSix: Bool = partition.db.clusterLevel >= .six
         var (reply, snapshot) = try await ViewRunner(replica).run(
             ViewOptions(base: base, isOptimistic: true)
         ) { [searcher = Searcher(db: partition.db)] view in
@@ -107,6 +110,7 @@ struct SearchCall: PagedCall {
             if mode != .condition { reply.plan = view.plan.description }
             reply.hasWithheld = view.holdReads.map { $0.hasWithheld || mode == .condition } == true
             reply.metHolds = view.hasMetMarks || view.hasMetInvalidated
+            reply.hasPassedDamage = isLevelSix && view.flaws?.hasPassedDamage == true
             return reply
         }
         if findsPartitions, mode == .own, !reply.partitions.isEmpty,
@@ -220,7 +224,8 @@ extension SearchCall {
 extension SearchCall.Reply {
     func write(to wire: inout ByteWriter) {
         wire.put(page, snapshot, partitions, types, unknown, total, guards, chained, counted, plan)
-        if hasWithheld || metHolds { wire.put(hasWithheld, metHolds) }
+        if hasWithheld || metHolds || hasPassedDamage { wire.put(hasWithheld, metHolds) }
+        if hasPassedDamage { wire.put(true) }
     }
 
     init(from wire: inout ByteReader) throws {
@@ -229,7 +234,8 @@ extension SearchCall.Reply {
             types: try wire.take(), unknown: try wire.take(), total: try wire.take(),
             guards: try wire.take(), chained: try wire.take(), counted: try wire.takeOptional(),
             plan: try wire.take(), hasWithheld: try wire.remaining > 0 && Bool(from: &wire),
-            metHolds: try wire.remaining > 0 && Bool(from: &wire))
+            metHolds: try wire.remaining > 0 && Bool(from: &wire),
+            hasPassedDamage: try wire.remaining > 0 && Bool(from: &wire))
     }
 }
 

@@ -62,6 +62,7 @@ extension SearchPager {
             return page
         }
         page.noteHolds(found.reply.hasWithheld)
+        page.noteDamage(found.reply.hasPassedDamage)
         page.metHolds = page.metHolds || found.reply.metHolds
         let lag: Int = try found.cursors.isEmpty ? 0 : db.partitioned.clockLag()
         let later: PartitionSnapshot =
