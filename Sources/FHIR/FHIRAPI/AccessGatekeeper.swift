@@ -318,6 +318,7 @@ extension FHIRDenial {
         case .throttled(let limit, _): self.init(.throttled(retryAfterSeconds: 1), limit)
         case .approvalRequired, .secretKeys: self.init(.forbidden, EtcdError(denial).message)
         case .auditUnavailable: self.init(.unavailable, "The audit log cannot be written")
+        case .overloaded: self.init(.unavailable, RecordServiceError.overloadReason)
         case .policyUnconfirmed:
             self.init(.unavailable, "No quorum has confirmed the users and roles")
         }

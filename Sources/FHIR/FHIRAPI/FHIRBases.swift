@@ -244,7 +244,11 @@ package final class FHIRBases: FHIRBaseDirectory {
     private func confirm(_ keyspace: KeyspaceID) async -> FHIRBaseLocation {
         let context = RequestContext(
             HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
-        guard case .success(let report) = await store.keyspaces(linearizable: true, context) else {
+        let listed = await store.keyspaces(linearizable: true, context)
+        if case .failure(.overloaded) = listed {
+            return .unavailable(reason: RecordServiceError.overloadReason)
+        }
+        guard case .success(let report) = listed else {
             return .unavailable(reason: "no quorum has confirmed the list of keyspaces")
         }
         // A founding replica takes some syncs to open.

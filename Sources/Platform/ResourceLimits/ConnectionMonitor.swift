@@ -20,6 +20,10 @@ final class ConnectionHandle: Sendable {
 final class ConnectionMonitor: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
+    /// An overloaded loop may not have read a handshake that arrived in time. It looks at its sockets between two steps of
+    /// the timeout, and a pause of any length costs only one step.
+    private static let timeoutSteps: Int64 = 10
+
     /// Nil: the connection was refused.
     private let id: Int?
     private let handle: ConnectionHandle
@@ -41,9 +45,15 @@ final class ConnectionMonitor: ChannelInboundHandler {
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
-        guard let id else { return }
-        timer = context.eventLoop.scheduleTask(in: limiter.handshakeTimeout) { [limiter] in
-            limiter.handshakeTimedOut(id)
+        if let id { wait(steps: Self.timeoutSteps, for: id, on: context.eventLoop) }
+    }
+
+    private func wait(steps: Int64, for id: Int, on loop: any EventLoop) {
+        guard steps > 0 else { return limiter.handshakeTimedOut(id) }
+        let step: TimeAmount = .nanoseconds(
+            limiter.handshakeTimeout.nanoseconds / Self.timeoutSteps)
+        timer = loop.assumeIsolatedUnsafeUnchecked().scheduleTask(in: step) {
+            self.wait(steps: steps - 1, for: id, on: loop)
         }
     }
 

@@ -13,9 +13,8 @@ extension AccessController {
         else { preconditionFailure("\(path) is not a method that only reads") }
         entry.name = name
         guard isEnabled else { return nil }
-        var current = snapshot(for: entry)
-        if current == nil { current = try? await cache.confirm().get() }
-        guard let snapshot = current else { throw .policyUnconfirmed }
+        let snapshot: PolicySnapshot =
+            if let known = snapshot(for: entry) { known } else { try await confirmedSnapshot() }
         return try admit(
             credentials, to: entry, under: snapshot, isStream: false, bytes: 0, context
         ).get()

@@ -1,5 +1,6 @@
 import AccessModel
 import RecordModel
+import StoreAPI
 
 extension AccessController {
     /// The present policy, for a FHIR request or for work that is done for its caller long after it.
@@ -32,11 +33,12 @@ extension AccessController {
 
     /// - Returns: nil while FHIR needs no token.
     package func standing() async throws(AccessDenial) -> Standing? {
-        var (snapshot, isLeased) = cache.current()
-        if !isLeased, case .success(let confirmed) = await cache.confirm() {
-            (snapshot, isLeased) = (confirmed, true)
-        }
-        guard isLeased else { throw .policyUnconfirmed }
-        return snapshot.isEnabled || hasIssuer ? Standing(snapshot: snapshot) : nil
+        let (snapshot, isLeased) = cache.current()
+        let current: PolicySnapshot = isLeased ? snapshot : try await confirmedSnapshot()
+        return current.isEnabled || hasIssuer ? Standing(snapshot: current) : nil
+    }
+
+    func confirmedSnapshot() async throws(AccessDenial) -> PolicySnapshot {
+        try await cache.confirm().mapError(AccessDenial.init(unconfirmed:)).get()
     }
 }

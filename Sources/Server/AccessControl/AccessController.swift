@@ -218,9 +218,10 @@ package final class AccessController: Sendable {
     package func record(_ denial: AccessDenial, _ entry: AuditEntry) {
         var entry = entry
         entry.outcome = denial.code
-        // These two are the cluster's faults, and the log could not take them anyway.
+        // These are the cluster's faults, and the log could not take them anyway.
         record(
-            denied: entry, isAudited: denial != .auditUnavailable && denial != .policyUnconfirmed)
+            denied: entry,
+            isAudited: ![.auditUnavailable, .policyUnconfirmed, .overloaded].contains(denial))
     }
 
     package func record(denied entry: AuditEntry, isAudited: Bool = true) {

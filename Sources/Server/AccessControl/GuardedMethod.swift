@@ -142,10 +142,12 @@ private struct GuardedMethod: Sendable {
         }
         controller.cache.confirm { result in
             call.eventLoop.execute {
-                guard case .success(let snapshot) = result else {
-                    return completion(.failure(EtcdError(AccessDenial.policyUnconfirmed)))
+                switch result {
+                case .success(let snapshot):
+                    admit(message, call, verdict, isStream: isStream, under: snapshot, completion)
+                case .failure(let error):
+                    completion(.failure(EtcdError(AccessDenial(unconfirmed: error))))
                 }
-                admit(message, call, verdict, isStream: isStream, under: snapshot, completion)
             }
         }
     }

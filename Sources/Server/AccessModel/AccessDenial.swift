@@ -14,6 +14,8 @@ package enum AccessDenial: Error, Hashable, Sendable {
     case auditUnavailable
     /// The member cannot confirm with a quorum that its copy of the policy is current.
     case policyUnconfirmed
+    /// The member is too busy to confirm that.
+    case overloaded
 
     /// The outcome in the audit log.
     package var code: String {
@@ -24,7 +26,7 @@ package enum AccessDenial: Error, Hashable, Sendable {
         case .throttled: "throttled"
         case .approvalRequired: "approval-required"
         case .auditUnavailable: "audit-unavailable"
-        case .policyUnconfirmed: "policy-unconfirmed"
+        case .policyUnconfirmed, .overloaded: "policy-unconfirmed"
         }
     }
 }

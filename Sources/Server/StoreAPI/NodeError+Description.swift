@@ -45,6 +45,14 @@ extension EtcdError {
         case .auditUnavailable:
             self = .notApplied("the audit log cannot be written")
         case .policyUnconfirmed: self = .noLeader
+        case .overloaded: self = .tooManyRequests
         }
+    }
+}
+
+extension AccessDenial {
+    /// For a request whose policy could not be confirmed.
+    package init(unconfirmed cause: NodeError) {
+        self = cause == .overloaded ? .overloaded : .policyUnconfirmed
     }
 }

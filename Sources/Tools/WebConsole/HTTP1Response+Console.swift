@@ -58,7 +58,8 @@ extension HTTP1Response {
         case .permissionDenied(let right): self = .failure(403, "permission denied: \(right)")
         case .secretKeys, .approvalRequired: self = .failure(403, EtcdError(denial).message)
         case .throttled(let limit, _): self = Self.failure(429, limit).adding("retry-after", "1")
-        case .auditUnavailable, .policyUnconfirmed: self = .failure(503, EtcdError(denial).message)
+        case .auditUnavailable, .policyUnconfirmed, .overloaded:
+            self = .failure(503, EtcdError(denial).message)
         }
     }
 

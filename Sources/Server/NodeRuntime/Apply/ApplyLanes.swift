@@ -40,10 +40,12 @@ final class ApplyLanes: Sendable {
         return lanes[index].mailbox.postRegardless(event)
     }
 
-    /// Whether the group's thread is computing, so that the disk is not what the group waits for.
-    func isBusy(with group: GroupID) -> Bool {
-        assigned.withLock { $0[group] }.map { lanes[$0].processor.isBusy } ?? false
+    func processor(of group: GroupID) -> ProcessorUse? {
+        assigned.withLock { $0[group] }.map { lanes[$0].processor }
     }
+
+    /// Whether the group's thread needs a processor, so that the disk is not what the group waits for.
+    func isBusy(with group: GroupID) -> Bool { processor(of: group)?.state ?? .blocked != .blocked }
 
     func close() { for lane in lanes { lane.mailbox.close() } }
 

@@ -46,6 +46,7 @@ final class GroupCommitter: Sendable {
     /// The thread's body: returns when the mailbox is closed and empty, or after a failure, which
     /// is never retried: what a failed sync has left on the disk is not known.
     func run() {
+        metrics.stalls.logThread.attach()
         do throws(LogError) {
             var waiting: [AppendBatch] = []
             var sealAt: UInt64?

@@ -31,6 +31,8 @@ final class ConsensusLoop: TurnTaking {
         var clock: ClusterClock
         /// Nanoseconds between two ticks.
         var tick: UInt64
+        /// How long a request may wait.
+        var requestNanoseconds: UInt64
         /// The groups that clients know at the start.
         var served: Set<GroupID>
         /// Group 0 has applied something or changed its leader, or a group has changed its members.
@@ -63,6 +65,7 @@ final class ConsensusLoop: TurnTaking {
     /// Ticks from there on that only count (`MultiRaft.quietTicks`): no turn is due for them.
     private var quietTicks = 0
     private(set) var isBusy = false
+    private var lateness = Lateness()
 
     /// Ticks that are made up for after a pause of the machine, behind the events that have come meanwhile. Others
     /// have moved on, and hurrying would only depose them; and for how many ticks this node refuses votes is what a
@@ -95,9 +98,11 @@ final class ConsensusLoop: TurnTaking {
     }
 
     func take(_ events: [NodeEvent]) {
+        let due: UInt64 = nextTick
         if quietTicks > 0 { tick(atMost: quietTicks, until: monotonicNanoseconds()) }
         for event in events { handle(event) }
         let now = monotonicNanoseconds()
+        if now >= due + environment.tick { lateness.add(due..<now) }
         tick(atMost: Self.ticksAtOnceMax, until: now)
         if now >= tickAt {
             environment.metrics.heartbeatDelays.add(1)
@@ -236,7 +241,7 @@ final class ConsensusLoop: TurnTaking {
             environment.fetches.postRegardless(FetchWork(group: fetch.group, request: fetch.value))
         }
         for ready in effects.readsReady { serve(ready) }
-        for failed in effects.readsFailed { fail(failed.id, NodeError(failed.failure)) }
+        if !effects.readsFailed.isEmpty { fail(effects.readsFailed) }
         for failed in effects.proposalsFailed {
             environment.metrics.proposalsFailed.add(1)
             environment.completions.take(failed.id)?(.failure(reason(failed.failure)))
@@ -257,6 +262,29 @@ final class ConsensusLoop: TurnTaking {
             let standing = multi.zoneStanding(of: .system), standing.holdsCommit
         else { return NodeError(failure) }
         return .zonesMissing(needed: standing.rule.zonesNeeded)
+    }
+
+    /// A read that has timed out is reported as overload if this member's own lack of CPU time explains that.
+    private func fail(_ reads: [FailedRequest]) {
+        var isOverloaded: [GroupID: Bool] = [:]
+        for read in reads {
+            let (group, isLate): (GroupID, Bool) = (read.group, read.failure == .readTimedOut)
+            if isLate, isOverloaded[group] == nil { isOverloaded[group] = lacksTime(for: group) }
+            fail(
+                read.id,
+                isLate && isOverloaded[group] == true ? .overloaded : NodeError(read.failure))
+        }
+    }
+
+    private func lacksTime(for group: GroupID) -> Bool {
+        if lateness.isHigh(at: monotonicNanoseconds(), within: environment.requestNanoseconds) {
+            return true
+        }
+        guard let report = multi.report(on: group), report.outline.leader != nil else {
+            return false
+        }
+        return report.appliedIndex < report.outline.commitIndex
+            && environment.apply.isBusy(with: group)
     }
 
     private func fail(_ read: UInt64, _ error: NodeError) {

@@ -100,7 +100,8 @@ final class Replicator: NodeComponent {
             snapshotSource: mailboxes.snapshotSource, snapshotFetcher: mailboxes.snapshotFetcher,
             transport: transport, completions: completions, board: board, metrics: metrics,
             logger: logger, stateGuard: stateGuard, clock: clock,
-            tick: GroupSetup.tickNanoseconds(configuration), served: Set(stores.keys),
+            tick: GroupSetup.tickNanoseconds(configuration),
+            requestNanoseconds: context.requestNanoseconds, served: Set(stores.keys),
             membershipChanged: membershipChanged, mayRebuild: mayRebuild, fatal: context.fatal)
         threads.start("spine-log") { committer.run() }
         threads.start("spine-raft") { [opened] in

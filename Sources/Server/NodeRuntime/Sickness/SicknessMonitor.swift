@@ -75,10 +75,10 @@ final class SicknessMonitor: NodeComponent {
         var milestone = 5
         while await Ticker.sleep(about: .milliseconds(500)) {
             let sample = meter.sample()
-            log.observe(sample.inFlight)
+            log.observe(metrics.stalls.logThread.sample() == .starved ? nil : sample.inFlight)
             for (index, lane) in lanes.enumerated() {
-                apply[index].observe(lane.processor.isBusy ? nil : lane.activity.current)
-                lane.processor.sample()
+                apply[index].observe(
+                    lane.processor.sample() == .blocked ? lane.activity.current : nil)
             }
             findings.withLock { $0.isHung = log.isHung || apply.contains(where: \.isHung) }
             compareDisks(sample)
