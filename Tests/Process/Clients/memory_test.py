@@ -31,7 +31,7 @@ def capped(node, limit):
     own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
     parent, file = ((Path("/sys/fs/cgroup/memory" + own["memory"]), "memory.limit_in_bytes") if "memory" in own
                     else (Path("/sys/fs/cgroup" + own[""]), "memory.max"))
-    group = parent / f"spine-test-{os.getpid()}"
+    group = parent / f"spine-test-{os.getpid()}-{node.pid}"
     try:
         group.mkdir()
         (group / file).write_text(str(limit))

@@ -4,7 +4,6 @@ import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
 import grpc
 import pytest
@@ -13,9 +12,9 @@ from Durability.sickdisk import readiness
 from Harness.calls import PATIENCE, eventually, failure
 from Harness.checks import check
 from Harness.cluster import log
+from Harness.memory import within_memory
 from lib import etcd
 
-MEMORY_BYTES = 1 << 30
 # A deletion counts for five times its key, so these few exceed the 128 MiB of one write.
 LONG_KEYS, LONG_KEY_BYTES = 3_400, 8 << 10
 HELD = {"key": b"held/", "range_end": b"held0"}
@@ -47,7 +46,7 @@ def held(client, **options):
 
 @contextmanager
 def staying_ready(cluster):
-    """Probes as a load balancer does. No member may fail, blame its storage or exceed its memory."""
+    """Probes as a load balancer does. No member may fail or blame its storage."""
     def probe(node):
         while not stops.wait(0.2):
             answers.add(readiness(cluster, node))
@@ -65,7 +64,12 @@ def staying_ready(cluster):
     assert answers == {"ok"}
     for node, start in zip(cluster.nodes, logged, strict=True):
         assert not re.findall(r".*cause=apply.*storage has stalled.*|.*storage has stalled.*cause=apply.*|.*is sick.*", log(node)[start:])
-        assert int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{node.pid}/status").read_text())[1]) << 10 <= MEMORY_BYTES
+
+
+@pytest.fixture
+def three(clusters):
+    with within_memory(clusters, nodes=3) as cluster:
+        yield cluster
 
 
 def test_a_revoke_returns_after_its_last_step(single):
@@ -82,25 +86,23 @@ def test_a_revoke_returns_after_its_last_step(single):
 
 
 @pytest.mark.full
-def test_half_a_million_keys(clusters):
-    cluster = clusters.serving(flags=["--memory-bytes", str(MEMORY_BYTES)])
-    client = cluster.client()
+def test_half_a_million_keys(three):
+    client = three.client()
     attach(client, 1, 500_000)
-    with check("the members stay ready during the revoke"), staying_ready(cluster):
+    with check("the members stay ready during the revoke"), staying_ready(three):
         client.call("LeaseRevoke", {"ID": 1}, 10 * PATIENCE)
         assert held(client) == 0
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("lease", [0, 1], ids=["range", "lease"])
-def test_the_largest_single_write(clusters, lease):
+def test_the_largest_single_write(three, lease):
     """Its client may time out, because a busy machine needs longer than a request may take."""
-    cluster = clusters.serving(flags=["--memory-bytes", str(MEMORY_BYTES)])
-    client = cluster.client()
+    client = three.client()
     attached = attach(client, lease, 170_000)
-    with staying_ready(cluster):
+    with staying_ready(three):
         (client.begin("LeaseRevoke", {"ID": lease}, PATIENCE) if lease else client.begin("DeleteRange", HELD, PATIENCE)).exception()
-        for member in [cluster.client(node) for node in cluster.nodes]:
+        for member in [three.client(node) for node in three.nodes]:
             eventually("the deletion", lambda member=member: held(member, serializable=1) == 0, pause=1)
     assert client.get(b"other", timeout=PATIENCE)["header"]["revision"] == attached + 1
 

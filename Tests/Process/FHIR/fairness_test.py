@@ -7,16 +7,22 @@ import re
 import select
 import shutil
 import signal
+import socket
 import subprocess
-from contextlib import ExitStack, closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from Clients.limits_test import connect, metric
 from FHIR.documents_test import MIB, content, give_bucket, letter, minio  # noqa: F401
+from FHIR.index_size_test import SECONDS, ids, serving, store
 from Harness.calls import eventually
+from Harness.cluster import BASES
+from Harness.memory import GIB, within_memory
 from Keyspaces.fhir_bases_test import expect, served
-from lib import fhir, reindexing
+from lib import fhir, processes, reindexing
 from NHS import people
 from NHS.clients import PDS, new_id
 
@@ -41,8 +47,13 @@ def has_unread_request(port):
     return any(row[1].endswith(f":{port:04X}") and row[3] == "01" and int(row[4].partition(":")[2], 16) for row in rows)
 
 
-def test_letters_that_wait_for_a_silent_bucket_delay_no_pds_read(clusters, minio):  # noqa: F811
-    site = clusters.serving(nodes=1)
+@pytest.fixture
+def site(clusters):
+    with within_memory(clusters) as cluster:
+        yield cluster
+
+
+def test_letters_that_wait_for_a_silent_bucket_delay_no_pds_read(minio, site):  # noqa: F811
     node, patient = site.nodes[0], people.patient()
     server = fhir.Server(node.fhir)
     give_bucket(site, minio, "live")
@@ -62,8 +73,8 @@ def test_letters_that_wait_for_a_silent_bucket_delay_no_pds_read(clusters, minio
         assert [each.getresponse().status for each in letters] == [201] * 8
 
 
-def test_one_patients_search_passes_64_costly_ones(clusters):
-    node = clusters.serving(nodes=1).nodes[0]
+def test_one_patients_search_passes_64_costly_ones(site):
+    node = site.nodes[0]
     entries = [{"request": {"method": "POST", "url": "Observation"}, "resource": {
         "resourceType": "Observation", "status": "final", "code": {"text": "x"}, "valueString": "aaaaaaaaab" * 10 + str(number),
         "subject": {"reference": f"Patient/p{number % 4}"}}} for number in range(500)]
@@ -77,11 +88,7 @@ def test_one_patients_search_passes_64_costly_ones(clusters):
         long = other.get(f"Observation?patient=p1&{TEXTS},b497")
         earlier = [each.getresponse() for each in answered(costly)]
         passed_by = sum(response.status == 200 for response in earlier)
-        if long.status == 200:
-            assert (json.loads(long.body)["total"], passed_by < 32) == (1, True), passed_by
-        else:
-            # On a starved machine, it may expire before either of the two scan threads is free.
-            assert (long.status, b"overloaded" in long.body, passed_by <= 4) == (503, True, True), passed_by
+        assert (expect(200, long)["total"], passed_by < 32) == (1, True), passed_by
         for response in earlier:
             if response.status != 200:
                 assert (response.status, response.headers["Retry-After"]) == (503, "1")
@@ -89,9 +96,67 @@ def test_one_patients_search_passes_64_costly_ones(clusters):
 
 
 @pytest.mark.full
+def test_clients_that_stop_are_disconnected(clusters):
+    start = b'{"resourceType":"DocumentReference","status":"current","description":"' + b"A" * (15 * MIB)
+    with within_memory(clusters, 2 * GIB) as cluster, ExitStack() as stack:
+        node, patient = cluster.nodes[0], people.patient()
+        with closing(fhir.Server(node.fhir)) as server:
+            expect(201, server.put(f"Patient/{patient['id']}", patient))
+            assert server.put("DocumentReference/long", letter("long", content(8 * MIB)), Prefer="return=minimal").status == 201
+
+        def stop(request):
+            connection = stack.enter_context(connect(node.fhir_port))
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            # The member may refuse or evict it meanwhile.
+            with suppress(OSError):
+                connection.sendall(request)
+
+        with ThreadPoolExecutor(32) as pool:
+            sent = pool.map(stop, 16 * [
+                b"GET /fhir/DocumentReference/long HTTP/1.1\r\nHost: localhost\r\n\r\n",
+                b"POST /fhir/DocumentReference HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/fhir+json\r\n"
+                b"Content-Length: 16000000\r\n\r\n" + start])
+            eventually("their memory", lambda: metric(node, "spine_request_memory_bytes") > 64 * MIB)
+
+            def have_gone():
+                is_empty = metric(node, 'spine_connections{listener="fhir"') == 0
+                PDS(node).read(patient["id"]).ok()
+                return is_empty
+
+            processes.wait_until("their end", have_gone, 300, pause=1)
+            list(sent)
+        eventually("an empty budget", lambda: metric(node, "spine_request_memory_bytes") == 0)
+
+
+def cpu_seconds(node):
+    fields = Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("base", BASES)
+def test_has_finds_the_new_patients_of_refiled_observations(site, base):
+    server, count, refiled = serving(site, base), 5_300, 500
+
+    def observation(number, patient):
+        return {"resourceType": "Observation", "id": f"o{number}", "status": "final", "subject": {"reference": f"Patient/p{patient}"},
+                "code": {"coding": [{"code": "all"}, {"code": f"c{number % 10}"}]}}
+
+    store(server, [{"resourceType": "Patient", "id": f"p{number}"} for number in range(2 * refiled)])
+    store(server, [observation(number, number % refiled) for number in range(count)])
+    store(server, [observation(number, refiled + number) for number in range(refiled)])
+    reindexing.wait_complete(server, SECONDS)
+    for code, step in (("all", 1), ("c0", 10)):
+        before = cpu_seconds(site.nodes[0])
+        found = ids(server.get(f"Patient?_has:Observation:patient:code={code}&_count=1000"))
+        print(f"_has with code={code} in {base}: {cpu_seconds(site.nodes[0]) - before:.2f} s of CPU")
+        assert found == sorted(f"p{number}" for number in range(0, 2 * refiled, step))
+
+
+@pytest.mark.full
 @pytest.mark.skipif(not shutil.which("h2load"), reason="needs h2load")
-def test_each_request_of_a_flood_over_http2_is_served_or_refused_as_overload(clusters):
-    node, patient = clusters.serving(nodes=1).nodes[0], people.patient()
+def test_each_request_of_a_flood_over_http2_is_served_or_refused_as_overload(site):
+    node, patient = site.nodes[0], people.patient()
     expect(201, fhir.Server(node.fhir).put(f"Patient/{patient['id']}", patient))
     printed = subprocess.run(["h2load", "-n", "12800", "-c", "100", "-m", "128", "-H", f"X-Request-ID: {new_id()}",
                               f"{PDS(node).base}/Patient/{patient['id']}"], capture_output=True, text=True, timeout=240, check=True).stdout

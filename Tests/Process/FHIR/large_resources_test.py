@@ -5,10 +5,14 @@ import re
 import uuid
 
 import pytest
+from Clients.limits_test import metric
 from FHIR.index_size_test import SECONDS, ids, serving
 from Harness.checks import check
-from Harness.cluster import BASES, LONG_BASES
+from Harness.cluster import BASES, LONG_BASES, log
+from Harness.memory import within_memory
 from lib import fhir, processes, reindexing
+from NHS import people
+from NHS.clients import PDS
 from Recovery.support import Site
 
 SYSTEM = "https://hospital.example/fhir/Id/patient-administration-system"
@@ -30,11 +34,23 @@ def is_indexed(server):
     return resources_read(server, "Patient?identifier=nobody", []) == 0
 
 
+def assert_brief_reads(node, patient):
+    """A PDS read stays on its event loop only while it reads less than 64 KiB."""
+    pds, before = PDS(node), metric(node, "spine_reads_on_loop_total")
+    for _ in range(20):
+        pds.read(patient["id"]).ok()
+    assert metric(node, "spine_reads_on_loop_total") >= before + 10
+
+
 @pytest.mark.parametrize("base", LONG_BASES)
 def test_a_large_patient_costs_other_searches_nothing(clusters, base):
-    server = serving(clusters.serving(nodes=1), base)
-    assert server.put("Patient/large", LARGE).status == 201
-    assert is_indexed(server)
+    with within_memory(clusters) as cluster:
+        server, other = serving(cluster, base), people.patient()
+        assert server.put("Patient/large", LARGE).status == 201
+        assert is_indexed(server)
+        if base == "fhir":
+            assert server.put(f"Patient/{other['id']}", other).status == 201
+            assert_brief_reads(cluster.nodes[0], other)
 
 
 @pytest.mark.full
@@ -55,6 +71,31 @@ def test_too_many_terms_are_refused(clusters, base, tmp_path):
     with check("a first load"):
         (tmp_path / "basic.ndjson").write_text(json.dumps(TOO_LARGE))
         cluster.refuses("fhir", "load", tmp_path / "basic.ndjson", "--base", "fhir-new", saying=cause)
+
+
+@pytest.mark.full
+def test_a_stored_patient_that_no_entry_holds_costs_others_nothing(clusters):
+    """The key-value API stores it without a check, as earlier releases did."""
+    cluster = clusters.serving(nodes=1)
+    server, node, other = serving(cluster, "fhir"), cluster.nodes[0], people.patient()
+    given = [" ".join(f"q{number}z{word}" for word in range(64)) for number in range(2_400)]
+    huge = {"resourceType": "Patient", "id": "huge", "name": [{"given": given}]}
+    assert server.put(f"Patient/{other['id']}", other).status == 201
+    for name in range(12):
+        assert server.put(f"SearchParameter/s{name}", {
+            "resourceType": "SearchParameter", "id": f"s{name}", "url": f"urn:example:s{name}", "name": "Names", "status": "active",
+            "description": "Names", "code": f"s{name}", "base": ["Patient"], "type": "string", "expression": "Patient.name"}).status == 201
+    reindexing.wait_complete(server, SECONDS)
+    revision = cluster.client(keyspace="fhir").put(b"Patient/huge", json.dumps(huge).encode(), SECONDS)["header"]["revision"]
+    processes.wait_until("its outline", lambda: "cannot be indexed whole" in log(node), SECONDS, pause=1)
+    with check("doctor names it"):
+        said = " ".join(cluster.run("doctor").stdout.split())
+        assert f"the Patient at revision {revision} of fhir is too large" in said
+        assert "Patient/huge" in cluster.ok(*re.search("`spinectl (watch .*?)`", said)[1].split())[:100]
+    with check("only the searches that it may match read it"):
+        assert ids(server.get("Patient?given=q2399z63&_elements=id")) == ["huge"]
+        assert resources_read(server, "Patient?given=nobody", []) == resources_read(server, "Patient?identifier=nobody", []) == 0
+        assert_brief_reads(node, other)
 
 
 @pytest.mark.full
