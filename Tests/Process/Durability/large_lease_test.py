@@ -118,6 +118,8 @@ def test_another_leader_finishes_the_steps(clusters):
     cluster.kill([leader])
     assert revoke.exception()
     assert eventually("an answer to a keep-alive", lambda: {keep_alive(survivor, 1)} - {None}) == {0}
-    eventually("the last step", lambda: held(survivor, serializable=1) == 0)
+    last = f"held/{4 * LONG_KEYS - 1:07}".encode()
+    eventually("the last step", lambda: survivor.get(last, range_end=b"held0", serializable=1, timeout=PATIENCE)["count"] == 0)
+    assert held(survivor) == 0
     cluster.serve([leader])
     assert list(etcd.Client(leader.endpoint).all()) == []

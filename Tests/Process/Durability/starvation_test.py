@@ -67,9 +67,9 @@ def test_a_read_names_the_cause_of_its_timeout(clusters):
     assert server.get("Patient/p").status == 404
     with paused([other for other in cluster.nodes if other is not node]), ThreadPoolExecutor(1) as pool:
         eventually("a lost quorum", lambda: b"waiting for a quorum" in server.get("Patient/p").body)
-        waiting = metric(node, 'spine_queue_length{queue="reads"')
+        begun = metric(node, "spine_fhir_requests_in_flight")
         read = pool.submit(server.get, "Patient/p")
-        eventually("the read waits", lambda: metric(node, 'spine_queue_length{queue="reads"') > waiting, pause=0.05)
+        eventually("the read waits", lambda: metric(node, "spine_fhir_requests_in_flight") > begun, pause=0.05)
         with paused([node]):
             time.sleep(8)
         assert (read.result().status, b"overloaded" in read.result().body) == (503, True), read.result()

@@ -107,13 +107,31 @@ extension ShardWriter {
             if let room {
                 bytes += Self.changeBytes(key, try shard.newest(key)?.record, nil)
                 if bytes <= limits.leaseStepBytes { stepCount = keys.count }
-                if bytes > room, keys.count > stepCount {
+                var isTooLarge: Bool = bytes > room
+                if !isTooLarge, keys.count == stepCount + 1 {
+                    isTooLarge = try keysAlone(of: id, after: raw, exceed: room - bytes)
+                }
+                if isTooLarge, keys.count > stepCount {
                     return (Array(keys[..<stepCount]), keys[stepCount])
                 }
             }
             try cursor.advance()
         }
         return (keys, nil)
+    }
+
+    /// Reads no records, so the first step of a very large lease holds its group only briefly.
+    private func keysAlone(of id: LeaseID, after row: Bytes, exceed room: Int)
+        throws(RecordStoreError) -> Bool
+    {
+        let cursor = try tables.cursor(
+            RawRange(lower: row + [0], upper: layout.leaseKeys(of: id).upper))
+        var bytes: Int = 0
+        while bytes <= room, let raw = cursor.key {
+            bytes += Self.changeBytes(try layout.key(ofLeaseKey: raw), nil, nil)
+            try cursor.advance()
+        }
+        return bytes > room
     }
 
     /// Of leases that have changed since, or ended, it says nothing.
