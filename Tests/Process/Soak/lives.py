@@ -86,6 +86,9 @@ class Life:
     def person(self, record: Record) -> list[Record]:
         return [self.target, self.source] if self.is_merged else [record]
 
+    def is_restricted(self, record: Record) -> bool:
+        return any(each.is_restricted for each in self.person(record))
+
     def merge(self) -> None:
         self._link("$merge")
 
@@ -150,7 +153,7 @@ class Life:
 
         person, both = self.person(record), (self.source, self.target)
         current = person[0]
-        is_restricted, is_opted_out = any(each.is_restricted for each in person), any(each.is_opted_out for each in person)
+        is_restricted, is_opted_out = self.is_restricted(record), any(each.is_opted_out for each in person)
         hidden, consent = {each.home: False for each in person if is_restricted}, 403 if is_opted_out else 200
         expect(self.service, f"{PDS}/{record.number}", {current.number: True, current.home: not is_restricted})
         expect(self.reviewer, f"/{self.pds_base}/Patient?address={record.home}", {record.number: not is_restricted})
@@ -184,26 +187,37 @@ class Lives:
         self.service.request("PUT", BLOCK)
         while True:
             life = Life(self.service, self.reviewer, self.numbers)
-            follower = copies.ExportFollower(self._send, f"Patient/$export?_type=DocumentReference&patient=Patient/{life.target.number}")
+            number, name = life.target.number, f"copy-{life.target.number}"
+            exports = copies.ExportFollower(self._send, f"Patient/$export?_type=DocumentReference&patient=Patient/{number}")
+            notified = copies.NotifiedFollower(self._send, name, f"DocumentReference?patient={number}", self.world.deployment.webhook)
             for event in life.events(chance):
                 event()
-                self._check_copy(follower, life.target.number)
+                self._check_copy("exports", exports.catch_up, number)
                 life.check(chance.choice((life.source, life.target)))
-                self.stops.wait(5 * PAUSE_SECONDS)
-            if self.stops.is_set():
+                # A merge in PDS's base takes seconds to be notified, for which the end of the run does not wait each time.
+                if not self.stops.wait(5 * PAUSE_SECONDS):
+                    self._check_copy("notifications", notified.received, number, life.is_restricted(life.target))
+            is_last = self.stops.is_set()
+            if is_last:
                 self._check_override(life)
+            self._check_copy("notifications", notified.received, number, life.is_restricted(life.target))
+            self._send("DELETE", f"Subscription/{name}", (200, 204))
+            if is_last:
                 return
 
     def _send(self, method: str, path: str, *rest: Any) -> Any:
         return self.exporter.answer(method, f"/{CARE_BASE}/{path}", *rest)
 
-    def _check_copy(self, follower: copies.ExportFollower, number: str) -> None:
-        """Summaries enter and leave the copy without being written. An upload that timed out may still be applied, so it tries again."""
-        def attempt() -> None:
-            copy, found = follower.catch_up(), copies.search(self._send, f"DocumentReference?patient={number}")
-            require(copy == found, f"it has {sorted(copy)}, and a search finds {sorted(found)}")
+    def _check_copy(self, source: str, current_copy: Callable[[], dict[str, Any]], number: str, is_withheld: bool = False) -> None:
+        """Summaries enter and leave the copy without being written. An upload that timed out may still be applied, so it tries again.
 
-        eventually(f"the copy of the summaries of {number}", attempt, pause=POLL_SECONDS)
+        The service's searches and exports are an administrator's. Its Subscription is not, and loses a restricted patient's summaries.
+        """
+        def attempt() -> None:
+            copy, found = current_copy(), {} if is_withheld else copies.search(self._send, f"DocumentReference?patient={number}")
+            require(copy == found, f"it has {sorted(copy)}, and should have {sorted(found)}")
+
+        eventually(f"the copy of the summaries of {number} from {source}", attempt, pause=POLL_SECONDS)
 
     def _check_override(self, life: Life) -> None:
         """After the faults, because a power loss may lose queued audit entries."""
