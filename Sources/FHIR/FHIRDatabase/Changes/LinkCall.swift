@@ -34,23 +34,14 @@ struct LinkChange: WireValue {
     var isOfIdentity = false
     var meetsGuard = false
     var isErasure = false
-    /// The texts of an erased resource's remains.
-    var texts: [Bytes] = []
+    /// Of an erased resource.
+    var remains: [Resource] = []
     /// The resource with this key has got or lost the mark of an undone merge.
     var isOfMark = false
     /// The keys of the resources that may have entered or left a record, or whose protection has changed.
     var targets: [Bytes] = []
     /// It has entered or left all records, and so may a Binary or Provenance that is filed through it.
     var isOfFiling = false
-
-    var remains: [Resource] {
-        let marker = RecordVersion(
-            key: key, modRevision: .initial, subRevision: 0,
-            timestamp: HybridTimestamp(microseconds: UInt64(clamping: time)), kind: .deletion)
-        return texts.compactMap { (try? JSONParser.parse($0))?.object }.compactMap {
-            Resource(remains: $0, of: marker)
-        }
-    }
 }
 
 /// Lists a partition's changes of links between two states, or else finds the end of a new span.
@@ -205,9 +196,7 @@ struct LinkCall: PartitionCall {
             change.key.starts(with: one.keyPrefix)
                 && (link.isErasure || both.contains { view.mayMeet(one, $0) })
         }
-        let remains: [Resource] =
-            link.isErasure ? try ErasureNote.remains(of: version, in: view.reader) : []
-        link.texts = remains.map(\.record.value)
+        if link.isErasure { link.remains = try ErasureNote.remains(of: version, in: view.reader) }
         if interest.followsWrites, !link.isErasure {
             let ends: [Set<Bytes>] = [old, new].map {
                 Set($0.map { Filing($0.tree).sharedLinks(localTo: nil) }?.map(\.key) ?? [])
@@ -233,7 +222,7 @@ struct LinkCall: PartitionCall {
                 names.formUnion(both.compactMap { PatientIdentity.successor(of: $0.tree) })
             }
         } else if key.type == "Consent", interest.followsProtection {
-            names = Set((both + remains).flatMap(\.mentioned))
+            names = Set((both + link.remains).flatMap(\.mentioned))
             link.isOfIdentity = true
         }
         link.names = names.sorted()
@@ -285,15 +274,23 @@ extension LinkInterest {
 
 extension LinkChange {
     func write(to wire: inout ByteWriter) {
-        wire.put(key, time, names, isOfIdentity, meetsGuard, isErasure, texts, isOfMark)
-        wire.put(targets, isOfFiling)
+        wire.put(key, time, names, isOfIdentity, meetsGuard, isErasure)
+        wire.put(remains.map(\.record.value), isOfMark, targets, isOfFiling)
     }
 
     init(from wire: inout ByteReader) throws {
         self.init(key: try wire.take(), time: try wire.take(), names: try wire.take())
         (isOfIdentity, meetsGuard, isErasure) = try (wire.take(), wire.take(), wire.take())
-        (texts, isOfMark) = try (wire.take(), wire.take())
-        (targets, isOfFiling) = try (wire.take(), wire.take())
+        let marker = RecordVersion(
+            key: key, modRevision: .initial, subRevision: 0,
+            timestamp: HybridTimestamp(microseconds: UInt64(clamping: time)), kind: .deletion)
+        for text in try wire.take() as [Bytes] {
+            guard let tree = try JSONParser.parse(text).object,
+                let resource = Resource(remains: tree, of: marker)
+            else { throw wire.invalid }
+            remains.append(resource)
+        }
+        (isOfMark, targets, isOfFiling) = try (wire.take(), wire.take(), wire.take())
     }
 }
 
