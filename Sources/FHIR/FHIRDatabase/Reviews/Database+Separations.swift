@@ -15,6 +15,7 @@ import Threading
 extension Database {
     /// Versions of a Patient that are searched for its merge. Beyond them, the review covers all time.
     static let mergeVersionsMax = 1_000
+    private static let basesAtOnce: Int = 8
 
     /// When a Patient's link was added, and its content before that; nil if the history does not show it.
     func mergeStart(of id: String) async throws(FHIRFailure) -> (
@@ -129,9 +130,22 @@ extension Database {
     /// - Throws: the first failure, after it has tried each base.
     func listWrites(for pending: RecoveryHold) async throws(FHIRFailure) {
         let isRegistered: Bool = pending.linked.contains { NHSNumber.isValid($0) }
-        var failure: FHIRFailure?
-        for base in [mount] + (isRegistered ? followingBases.keys.sorted() : []) {
-            do { try await listWrites(for: pending, in: base) } catch { failure = failure ?? error }
+        let bases: [String] = [mount] + (isRegistered ? followingBases.keys.sorted() : [])
+        // A base that is electing a leader takes seconds to answer, for which the others do not wait.
+        let failure: FHIRFailure? = await withTaskGroup(of: FHIRFailure?.self) { group in
+            var first: FHIRFailure?
+            for (index, base) in bases.enumerated() {
+                if index >= Self.basesAtOnce, let found = await group.next() {
+                    first = first ?? found
+                }
+                group.addTask {
+                    do throws(FHIRFailure) {
+                        try await listWrites(for: pending, in: base)
+                        return nil
+                    } catch { return error }
+                }
+            }
+            return await group.reduce(first) { $0 ?? $1 }
         }
         if let failure { throw failure }
         try await asServer(.recovery).clearHolds(
