@@ -18,10 +18,9 @@ struct UndoneTimeCall: PartitionCall {
         try await partition.withReader(linearizable: false) { reader in
             try reader.refuseSkipped(.initial)
             // A restore resumes at the revision that is its time.
-            guard
-                let gap = reader.skippedRevisions.gaps.first(where: { time < $0.resumed.rawValue }),
-                !reader.wasLoaded
-            else { return ([], 0) }
+            guard let gap = reader.lossyGaps.first(where: { time < $0.resumed.rawValue }) else {
+                return ([], 0)
+            }
             let last = Int(clamping: try reader.lastWrite(before: gap) ?? 0)
             return (last < time ? [last] : [], 0)
         }

@@ -80,10 +80,16 @@ extension RecordReader {
         return records
     }
 
-    /// A restored group resumes at the revision that equals the time (`RevisionJump`).
+    /// Those in which writes may have been lost: by a restore, also at a mirror's source, or with such a source. A first
+    /// load skips revisions before and after its records, and loses nothing.
+    package var lossyGaps: ArraySlice<SkippedRevisions.Gap> {
+        let gaps: [SkippedRevisions.Gap] = skippedRevisions.gaps
+        return wasLoaded ? gaps.drop { $0.point == .initial }.dropFirst() : gaps[...]
+    }
+
+    /// The group resumed at the revision that equals the time (`RevisionJump`).
     package var restoreTime: Int64? {
-        restoreProgress.phase == .active && !wasLoaded
-            ? skippedRevisions.gaps.last?.resumed.rawValue : nil
+        hasRestoredRecords ? lossyGaps.last?.resumed.rawValue : nil
     }
 }
 

@@ -36,7 +36,7 @@ package struct RecoveryWindow: Sendable {
         guard covers(stored, at: received.time) else { return refusal }
         return ServiceError(
             refusal.code,
-            "\(refusal.diagnostics). EPS was restored from a backup. If you have supplied it, the patient may be supplied twice: contact the other pharmacy or the prescriber now"
+            "\(refusal.diagnostics). EPS was restored from a backup or a copy. If you have supplied it, the patient may be supplied twice: contact the other pharmacy or the prescriber now"
         )
     }
 
@@ -49,7 +49,7 @@ package struct RecoveryWindow: Sendable {
             EPSTerms.instant(restored).string ?? "", EPSTerms.instant(end).string ?? ""
         )
         return
-            "EPS was restored from a backup at \(from), so an earlier supply or cancellation may be missing. "
+            "EPS was restored from a backup or a copy at \(from), so an earlier supply or cancellation may be missing. "
             + "Check with the patient or prescriber before supplying. This warning ends at \(until)"
     }
 
