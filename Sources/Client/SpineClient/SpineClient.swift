@@ -161,6 +161,16 @@ public final class SpineClient: Sendable {
         for connection in connections { await connection.rpc.close() }
     }
 
+    /// Closes the client when `body` returns or throws.
+    package func closing<Value>(after body: (SpineClient) async throws -> Value) async throws
+        -> Value
+    {
+        let result: Result<Value, any Error>
+        do { result = .success(try await body(self)) } catch { result = .failure(error) }
+        await close()
+        return try result.get()
+    }
+
     /// Moves to an endpoint that has a replica, in the background. Until then the endpoint in use forwards the calls.
     func followPlacement() {
         let isDue = placementDue.withLock { due in

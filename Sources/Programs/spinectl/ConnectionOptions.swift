@@ -157,16 +157,6 @@ struct ConnectionOptions: ParsableArguments, Sendable {
     }
 }
 
-extension SpineClient {
-    /// Closes the client when `body` returns or throws.
-    func closing<Value>(after body: (SpineClient) async throws -> Value) async throws -> Value {
-        let result: Result<Value, any Error>
-        do { result = .success(try await body(self)) } catch { result = .failure(error) }
-        await close()
-        return try result.get()
-    }
-}
-
 extension SpineError {
     /// With advice, where etcd's words give none.
     var explained: String {

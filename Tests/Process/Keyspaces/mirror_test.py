@@ -6,6 +6,7 @@ import random
 import subprocess
 import time
 from types import SimpleNamespace
+from urllib.parse import quote
 
 import grpc
 import pytest
@@ -16,6 +17,7 @@ from lib.backups import wait_archived
 from lib.cluster import free_base_port
 from lib.ledger import Ledger
 from lib.secured import write_secret
+from NHS import eps_client
 from Recovery.relay import kill_at
 
 COUNTERS = [b"count/%d" % number for number in range(6)]
@@ -256,6 +258,63 @@ def test_a_fhir_base_is_mirrored_after_an_aborted_attempt(pair):
         assert expunge(base, "d") == (409, True)
         new.ok("retention", "hold", "release", "closed-copy", "--keyspace", "fhir")
         assert expunge(base, "d") == (200, False)
+
+
+def test_a_service_follows_its_base_and_knows_of_lost_supplies(clusters):
+    old, new = (clusters.serving(nodes=1) for _ in range(2))
+    moved, dispensed = (eps_client.new(nominated="FA001") for _ in range(2))
+    mirror, back = Mirror(old, new, "--keyspace", "fhir-eps"), Mirror(new, old, "--keyspace", "fhir-eps")
+
+    def settings(site):
+        return {each["name"]: each["value"] for each in site.json("settings", "list")["settings"]}
+
+    def eps(site):
+        return eps_client.EPS(eps_client.ready(site).nodes[0])
+
+    patient = {"resourceType": "Patient", "id": "9990000026"}
+    (file := old.folder / "load.ndjson").write_text(json.dumps(patient | {"id": "local"}) + "\n")
+    old.ok("fhir", "load", file, "--base", "fhir-eps", "--replicas", 1)
+    assert fhir("PUT", f"{old.nodes[0].fhir}/Patient/{patient['id']}", patient)[0] == 201
+    linked = {"resourceType": "Basic", "id": "linked", "code": {"text": "A note"}, "subject": {"reference": f"{old.nodes[0].fhir}-eps/Patient/local"}}
+    assert fhir("PUT", f"{old.nodes[0].fhir}-eps/Basic/linked", linked)[0] == 201
+    for name, value in (("eps-base", "fhir-eps"), ("eps-uncollected", "3d"), ("document-threshold", "1MiB")):
+        old.ok("settings", "set", name, value)
+    eps(old).ok(moved.order(), dispensed.order())
+    with check("another time zone, or a service's missing base, is refused and changes nothing"):
+        new.ok("settings", "set", "document-threshold", "2MiB")
+        before = settings(new)
+        Mirror(old, new, "--keyspace", "fhir").refuses("start", "--until-caught-up", saying="the source has eps-base fhir-eps")
+        new.ok("keyspace", "create", "fhir-eps", "--replicas", 1)
+        new.ok("settings", "set", "fhir-time-zone", "UTC")
+        mirror.refuses("start", "--until-caught-up", saying="settings set fhir-time-zone Europe/London")
+        assert settings(new) == before | {"fhir-time-zone": "UTC"}
+        new.ok("settings", "set", "fhir-time-zone", "Europe/London")
+    with check("the settings are there from the start, and the cutover waits for PDS"):
+        mirror.ok("start", "--until-caught-up")
+        assert settings(new) == before | {"eps-base": "fhir-eps", "eps-uncollected": "3d"}
+        mirror.refuses("cutover", saying="follows PDS")
+        registry = Mirror(old, new, "--keyspace", "fhir")
+        registry.ok("start", "--until-caught-up")
+        old.ok("settings", "set", "eps-uncollected", "2d")
+        mirror.ok("cutover")
+        assert settings(new)["eps-uncollected"] == "2d"
+        registry.ok("cutover")
+    with check("the new site has the prescriptions, and the old site's URLs are local"):
+        assert eps(new).statuses(moved.id) == "0001"
+        assert [each["resource"]["id"] for each in fhir("GET", f"{new.nodes[0].fhir}-eps/Basic?subject=Patient/local")[1]["entry"]] == ["linked"]
+    with check("after the source is lost, a second pharmacy is warned, also in a base that began with a load"):
+        back.ok("start", "--until-caught-up")
+        pds = Mirror(new, old, "--keyspace", "fhir")
+        pds.ok("start", "--until-caught-up")
+        eps(new).ok(dispensed.release("FA001"), dispensed.dispense("FA001"))
+        seen = fhir("GET", f"{new.nodes[0].fhir}-eps/Basic/linked")[1]
+        seen = fhir("PUT", f"{new.nodes[0].fhir}-eps/Basic/linked", seen | {"code": {"text": "Lost"}})[1]["meta"]["lastUpdated"]
+        new.kill()
+        for base in ("fhir", "fhir-eps"):
+            old.ok("mirror", "cutover", "--source-is-lost", "--keyspace", base)
+        again = eps(old).ok(dispensed.release("FA002"))
+        assert "may be missing" in again.headers["warning"] and eps_client.orders(again)[0]["meta"]["tag"][0]["code"] == "unconfirmed"
+        assert fhir("GET", f"{old.nodes[0].fhir}-eps/_history?_since={quote(seen)}")[0] == 410
 
 
 def test_a_moved_base_refuses_an_expunge_until_the_old_one_is_deleted(pair):

@@ -41,6 +41,7 @@ struct MirrorCommand: AsyncParsableCommand {
             ])
 
         @OptionGroup var options: MirrorOptions
+        @OptionGroup var settings: MirrorSettingsOption
         @Flag(help: "Exit once the target has caught up. The mirror stays in place.")
         var untilCaughtUp = false
         @Flag(help: "Copy from an encrypted cluster into one without encryption.")
@@ -50,10 +51,17 @@ struct MirrorCommand: AsyncParsableCommand {
             try options.connection.requireNamedCluster()
             if !allowUnencrypted, !options.fromEtcd { try await requireEncryption() }
             warnOfAbsoluteLinks(to: options.sourceKeyspace, copiedAs: options.connection.keyspace)
-            try await options.run { [untilCaughtUp] sides in
-                let before: TransferState = try sides.target.read(.status).state
+            try await options.run { [untilCaughtUp, settings] sides in
+                let status: TransferPage = try sides.target.read(.status)
+                let before: TransferState = status.state
+                // A service can change its base only while that serves. Any other target may yet be refused.
+                let isNew: Bool =
+                    try before.phase == .serving && status.revision == .initial
+                    && sides.source.read(.status).state.phase == .serving
+                if isNew { try sides.carrySettings(settings, opens: false) }
                 var transfer = try sides.mirror.start(
                     id: MirrorOptions.newID(), releaseFailed: Self.warnIfRefused)
+                if !isNew { try sides.carrySettings(settings, opens: false) }
                 if [.fenced, .abandoned].contains(before.phase), !before.isDiscarded {
                     try sides.noteClosedCopy(exists: false)
                 }

@@ -20,6 +20,7 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
         ])
 
     @OptionGroup var options: MirrorOptions
+    @OptionGroup var settings: MirrorSettingsOption
     @OptionGroup var output: OutputOptions
     @Flag(help: "For etcd, which cannot be fenced: you have stopped all its writers.")
     var writersAreStopped = false
@@ -59,15 +60,20 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
                         SpineParty(client, isSource: false), skipsRevisions: true)
                 }
                 let revision = try await client.transfer(.read(.status)).revision.rawValue
-                let note =
+                var note =
                     "the target takes writes, and keeps all history until you set its retention. Keep the source stopped."
+                if KeyspaceID(name: options.connection.keyspace)?.isFHIR == true {
+                    note +=
+                        " As after a restore, EPS warns of supplies that may be missing, PDS needs a new block of NHS numbers, "
+                        + "and Subscriptions wait for `spinectl backup release`."
+                }
                 try output.print(
                     line: "OK", note,
                     json: Report(revision: revision, versionsVerified: 0, pauseMs: 0),
                     inSnakeCase: true)
             }
         }
-        try await options.run { [output] sides in
+        try await options.run { [output, settings] sides in
             guard try !sides.mirror.isCutOver() else {
                 let report = Report(
                     revision: try sides.source.read(.status).revision.rawValue, versionsVerified: 0,
@@ -76,7 +82,7 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
                     line: "OK", "the cutover was complete already", json: report,
                     inSnakeCase: true)
             }
-            let report = try Self.cutOver(sides)
+            let report = try Self.cutOver(sides, settings)
             try output.print(
                 line: "OK",
                 "the target takes writes from revision \(report.revision) on; they paused for \(report.pauseMs) ms",
@@ -84,9 +90,12 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
         }
     }
 
-    private static func cutOver(_ sides: MirrorOptions.Sides) throws -> Report {
+    private static func cutOver(_ sides: MirrorOptions.Sides, _ settings: MirrorSettingsOption)
+        throws -> Report
+    {
         let mirror = sides.mirror
         var transfer = try mirror.resume()
+        try sides.carrySettings(settings, opens: true)
         defer { mirror.endVerification(of: transfer) }
         var verified = try mirror.interruptedCutover(transfer) ?? mirror.verify(&transfer)
         try transfer.verifyChanges(&verified, mirror.form)

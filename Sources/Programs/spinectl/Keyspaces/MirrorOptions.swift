@@ -43,6 +43,12 @@ struct MirrorOptions: ParsableArguments {
 
         /// The source, if it is a FHIR base.
         var base: SpineClient?
+        var settings: MirroredSettings?
+
+        func carrySettings(_ option: MirrorSettingsOption, opens: Bool) throws {
+            guard let settings, !option.keepSettings else { return }
+            try waitFor { try await settings.carry(opens: opens) }
+        }
 
         func noteClosedCopy(exists: Bool) throws {
             guard let base else { return }
@@ -102,7 +108,7 @@ struct MirrorOptions: ParsableArguments {
         fromEtcd ? "default" : fromKeyspace ?? connection.keyspace
     }
 
-    private func sourceClient() throws -> SpineClient {
+    private func sourceClient(keyspace: String) throws -> SpineClient {
         let selection = try ContextSelection.select(named: fromContext, hasAddress: true)
         guard let endpoints = try from ?? selection?.required(.endpoints, or: "--from") else {
             throw ValidationError("name the source with --from or --from-context")
@@ -122,7 +128,7 @@ struct MirrorOptions: ParsableArguments {
             settings.security = security
         }
         return try SpineClient(
-            endpoints: endpoints.split(separator: ",").map(String.init), keyspace: sourceKeyspace,
+            endpoints: endpoints.split(separator: ",").map(String.init), keyspace: keyspace,
             settings: settings)
     }
 
@@ -154,9 +160,16 @@ struct MirrorOptions: ParsableArguments {
                 documents: isFHIR[0]
                     ? MirroredDocuments(
                         from: source, to: target, workspace: Workspace(say: complain)) : nil,
-                base: isFHIR[0] ? source : nil)
+                base: isFHIR[0] ? source : nil, settings: isFHIR[0] ? mirroredSettings : nil)
             try await offload { try body(sides) }
         }
+    }
+
+    private var mirroredSettings: MirroredSettings {
+        MirroredSettings(
+            from: .init(base: sourceKeyspace) { try sourceClient(keyspace: $0) },
+            to: .init(base: connection.keyspace) { try connection.client(keyspace: $0, as: nil) },
+            workspace: Workspace(say: complain))
     }
 
     /// Connects to neither yet.
@@ -164,7 +177,7 @@ struct MirrorOptions: ParsableArguments {
         async throws
     {
         try await withTarget { target in
-            try await sourceClient().closing { source in try await body(source, target) }
+            try await sourceClient(keyspace: sourceKeyspace).closing { try await body($0, target) }
         }
     }
 
@@ -187,4 +200,9 @@ struct MirrorOptions: ParsableArguments {
             }
         }
     }
+}
+
+struct MirrorSettingsOption: ParsableArguments {
+    @Flag(help: "For a FHIR base: neither copy the source's stored settings nor compare them.")
+    var keepSettings = false
 }

@@ -102,17 +102,17 @@ extension OnlineRestore {
 }
 
 extension SpineClient {
-    /// With the time zone that most members have. A member whose flag names another would index every record again.
+    /// With the values that most members use. A member whose flag names another time zone would index every record again.
     func settingsInForce() async throws -> ClusterSettings {
         var settings = ClusterSettings()
         for setting in try await clusterSettings().settings {
             guard let name = ClusterSettings.Name(rawValue: setting.name) else { continue }
             settings.values[name] = setting.value
-            guard name == .timeZone, !setting.disagreements.isEmpty else { continue }
+            guard !setting.disagreements.isEmpty else { continue }
             let members = try await members().count
             var counts: [String: Int] = [:]
             for each in setting.disagreements { counts[each.value, default: 0] += 1 }
-            for (zone, count) in counts where 2 * count > members { settings.values[name] = zone }
+            for (used, count) in counts where 2 * count > members { settings.values[name] = used }
         }
         return settings
     }

@@ -156,6 +156,16 @@ package struct SettingsService: StoreService {
         else {
             throw EtcdError.malformed("the backup's settings are invalid")
         }
+        // A mirror's target serves other keyspaces, and keeps the origins that it has.
+        if settings.values.isEmpty, settings.notRestored.isEmpty, !settings.origins.isEmpty,
+            try await archive.servesAnyKeyspace()
+        {
+            let lines = Bytes(settings.origins.sorted().joined(separator: "\n").utf8)
+            let name: String = "mirrored-" + Hex.encode(try Crypto.sha256(lines).prefix(8))
+            let put = PutRequest(key: ClusterSettings.originsPrefix + name.utf8, value: lines)
+            _ = try await store.write(TxnRequest(success: [.put(put)]), context)
+            return try await SettingsFollower.allowMembersToFollow()
+        }
         // The backup's records were written under UTC, or under a flag that it could not state.
         settings.values[.timeZone] = settings.values[.timeZone] ?? follower.given[.timeZone]
         for (name, value) in settings.values { settings.values[name] = try checked(name, value) }
