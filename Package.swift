@@ -418,6 +418,7 @@ let package = Package(
             name: "RecoveryAnalysis",
             dependencies: [
                 "AccessModel", "AuditTrail", "BackupRepository", "Cryptography", "FHIRCore",
+                "FHIRSchema",
                 "FHIRSearch", "FHIRValidation", "JSON", "NHSRecords", "Primitives", "RecordModel",
                 "RecoveryRepository", "RecoveryRestore", "SnapshotArchive", "SpineClient", protobuf,
                 "WireProtocol",
@@ -437,6 +438,7 @@ let package = Package(
             name: "RecoveryUndo",
             dependencies: [
                 "AccessModel", "BackupRepository", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
+                "FHIRSchema", "FHIRValidation",
                 "NHSRecords", "NodeRuntime", "ObjectStorage", "OperatorTools", "Primitives",
                 "RecordModel", "RecoveryAnalysis", "RecoveryReconciliation", "RecoveryRepository",
                 "RecoveryRestore", "SpineClient", "StoreAPI", protobuf, "WireProtocol",

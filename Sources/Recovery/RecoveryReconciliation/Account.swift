@@ -128,6 +128,12 @@ package struct Account: Codable, Equatable, Sendable {
     /// Whether a run may say "recovered".
     package var isComplete: Bool { unaccounted == 0 }
 
+    /// Says how many records await a person; nil if none does.
+    package var doubt: String? {
+        let count: Int = self[.review] + self[.held] + self[.doubtful]
+        return count == 0 ? nil : "\(count.counting("record")) may still be wrong"
+    }
+
     /// Qualifies any statement that the recovery is complete.
     package var limitation: String? {
         uncompared.map {

@@ -17,6 +17,8 @@ package struct Reconciliation {
         package var clean: UTCTime
         package var until: UTCTime
         package var rules: [ExclusionRule]
+        /// The rules that select by type or element.
+        package var corrections: [ExclusionRule] = []
         /// For the commands that an account suggests.
         package var repository: String
         /// The options of those commands that give the keys and the cluster.

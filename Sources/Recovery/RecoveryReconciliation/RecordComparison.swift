@@ -1,4 +1,5 @@
 import BackupRepository
+import FHIRCore
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -13,6 +14,11 @@ final class RecordComparison {
         var protection: ProtectionHistory?
         var live: (revision: Revision, group: KeyspaceID)?
         var reason: String?
+        /// Why the undo of its selected elements has left it.
+        var conflict: String?
+        var elements: ElementLedger?
+        /// Of the versions whose whole transactions are excluded.
+        var forged = ForgedValues()
         var isHeld: Bool = false
         var isErasedLater: Bool = false
         /// Its last version by a user whose password an excluded actor had set.
@@ -38,6 +44,7 @@ final class RecordComparison {
     private let log: AdministrativeLog
     private let takeovers: [String: [AdministrativeLog.Takeover]]
     private let differences: Differences
+    private let selection: ElementScope
     private let merges: WrongMerges
     private let deletions: MassDeletions
     private let reverts: EarlierReverts
@@ -51,6 +58,7 @@ final class RecordComparison {
     ) {
         (self.task, self.join, self.log, self.differences) = (task, join, log, differences)
         takeovers = Dictionary(grouping: log.takeovers, by: \.user)
+        selection = ElementScope(task.scope.corrections, after: task.scope.clean)
         merges = WrongMerges(after: task.scope.clean, scratch: task.workspace.scratch)
         deletions = MassDeletions(scratch: task.workspace.scratch)
         reverts = EarlierReverts(scratch: task.workspace.scratch)
@@ -96,6 +104,7 @@ final class RecordComparison {
             let isExcluded: Bool = subject.history.take(version, in: group, isBase: isBase, task)
             subject.protection?.take(version, isBase: isBase, task, in: group)
             guard subject.protection == nil else { return }
+            if !isBase { follow(version, after: previous, in: group, isExcluded, &subject) }
             if !isBase, !isExcluded { reverts.take(version, after: previous) }
             if !isBase, !isExcluded, isSuspect(version) { subject.suspect = version }
             try merges.take(
@@ -113,8 +122,23 @@ final class RecordComparison {
         case .erasedLater: subject.isErasedLater = true
         case .live(let revision, let group): subject.live = (revision, group)
         case .held: subject.isHeld = true
+        case .listed(let reason) where reason.hasPrefix(ReviewList.conflictPrefix):
+            subject.conflict = subject.conflict ?? reason
         case .listed(let reason): subject.reason = subject.reason ?? reason
         }
+    }
+
+    private func follow(
+        _ version: RecordVersion, after previous: RecordVersion?, in group: KeyspaceID,
+        _ isExcluded: Bool, _ subject: inout Subject
+    ) {
+        if isExcluded, join.live != nil, group.isFHIR, ResourceKey(version.key) != nil {
+            let (old, new) = (ResourceLeaves(previous), ResourceLeaves(version))
+            subject.forged.take(old.changes(to: new), from: old, to: new)
+        }
+        let selected: [ElementScope.Selector] = selection.selectors(for: version, in: group)
+        if !selected.isEmpty, subject.elements == nil { subject.elements = ElementLedger() }
+        subject.elements?.take(version, after: previous, selected: selected, isExcluded: isExcluded)
     }
 
     private func isSuspect(_ version: RecordVersion) -> Bool {
@@ -154,10 +178,16 @@ final class RecordComparison {
                 note: "an excluded expunge may have erased versions before they were archived")
         }
         try reverts.take(history)
+        let selected: RecordVersion? = subject.elements?.lastSelected
+        if let selected { try differences.add(.excluded, name, selected, note: "") }
         if let deletion = history.expected, deletion.content == nil, subject.live == nil,
+            deletion != selected,
             history.existedWhenClean, deletion.authorship.kind != .revert
         {
             try deletions.add(deletion, of: name)
+        }
+        if join.live != nil, selected != nil || subject.conflict != nil {
+            return try read(subject, depth: Self.depthMax)
         }
         let expected: Revision? = history.expected?.content?.modRevision
         guard join.live != nil,
@@ -204,7 +234,7 @@ final class RecordComparison {
                     {
                         subject.depth = Self.depthMax
                     } else {
-                        try judge(subject, live)
+                        try judge(subject, try judgeElements(subject, live))
                         continue
                     }
                     waiting.append(subject)
@@ -230,6 +260,89 @@ final class RecordComparison {
         history.isChanged && history.taint == nil && history.isExpected(version)
     }
 
+    /// Judges the selected elements.
+    ///
+    /// - Returns: the versions without the undo's corrections, which no other rule explains.
+    private func judgeElements(_ subject: Subject, _ live: KeyHistory) throws -> KeyHistory {
+        guard !task.scope.corrections.isEmpty, subject.protection == nil else { return live }
+        let (history, name) = (subject.history, subject.history.name)
+        let group: KeyspaceID = subject.groups.first ?? name.keyspace
+        let isRevert: Bool = task.scope.method == .revert
+        var (ledger, previous) = (subject.elements, history.expected)
+        var rest: KeyHistory = live
+        for (index, version) in live.versions.enumerated().reversed() {
+            defer { previous = version }
+            let time: UTCTime = (version.authorship.first ?? Authorship.Origin(version)).time
+            guard time > task.scope.until else { continue }
+            // Clients stay away from a restored cluster until the run ends.
+            let isOwn: Bool =
+                version.authorship.kind == (isRevert ? .revert : .direct)
+                && !isAfterRecovery(version)
+                && previous.map { task.attack.covers($0, in: group) } != true
+            if isOwn, ledger?.isCorrection(version, after: previous) == true {
+                rest.versions.remove(at: index)
+            } else if isOwn, !isRevert, ledger?.lastSelected != nil {
+                try differences.add(
+                    .doubtful, name, version,
+                    note: "a write during the recovery did more than undo its selected elements")
+            } else if case let named = selection.selectors(for: version, in: group, isNamed: true),
+                !named.isEmpty, version.authorship.kind == .direct,
+                ResourceLeaves(previous).changes(to: ResourceLeaves(version)).contains(where: {
+                    ElementScope.includes($0, in: named)
+                })
+            {
+                try differences.add(
+                    .doubtful, name, version,
+                    note: "an excluded user changed a selected element after the plan's end")
+            }
+            ledger?.take(version, after: previous, selected: [])
+        }
+        if rest.versions.isEmpty, !live.versions.isEmpty, let expected = history.expected {
+            rest.versions = [expected]
+        }
+        if let conflict = subject.conflict {
+            let forged: ForgedValues = ledger?.forged ?? ForgedValues()
+            let isReviewed: Bool? = edit(of: history, live).map {
+                forged.isEmpty || forged.isReviewed(from: $0.old, to: $0.new)
+            }
+            if isReviewed != true {
+                try differences.add(.review, name, ledger?.lastSelected, note: conflict)
+            }
+        } else if subject.reason == nil, let standing = ledger?.standing(in: live.versions.first),
+            !standing.isEmpty
+        {
+            try differences.add(
+                .unaccounted, name, ledger?.lastSelected,
+                note: "an excluded change of \(standing.joined(separator: ", ")) is in force")
+        }
+        return rest
+    }
+
+    /// The resource as the recovery left it and as it is now; nil if nobody has written it since.
+    private func edit(of history: RecordHistory, _ live: KeyHistory) -> (
+        old: ResourceLeaves, new: ResourceLeaves
+    )? {
+        guard let current = live.versions.first, isAfterRecovery(current) else { return nil }
+        let left: RecordVersion? = live.versions.first { !isAfterRecovery($0) } ?? history.expected
+        return (ResourceLeaves(left), ResourceLeaves(current))
+    }
+
+    /// Whether an honest version had carried excluded values forward, and somebody has taken them out since the recovery.
+    private func isCorrectedByHand(_ subject: Subject, _ live: KeyHistory) -> Bool {
+        let group: KeyspaceID = subject.groups.first ?? subject.history.name.keyspace
+        guard subject.history.taint != nil, !subject.forged.isEmpty,
+            let (old, new) = edit(of: subject.history, live), subject.forged.areUndone(in: new),
+            !live.versions.contains(where: {
+                isAfterRecovery($0) && task.attack.names($0.authorship.author)
+                    && task.attack.covers($0, in: group)
+            })
+        else { return false }
+        // A replay has set the honest version aside, so its changes must have been made again.
+        return task.scope.method == .revert
+            ? subject.forged.isReviewed(from: old, to: new)
+            : subject.forged.hasRest(of: ResourceLeaves(subject.history.expected), in: new)
+    }
+
     private func judge(_ subject: Subject, _ live: KeyHistory) throws {
         let history: RecordHistory = subject.history
         if var protection = subject.protection {
@@ -253,6 +366,10 @@ final class RecordComparison {
             return try record(verdictIfEqual(history), of: history, history.lastExcluded)
         }
         if let reason = subject.reason {
+            guard !isCorrectedByHand(subject, live) else {
+                return try differences.add(
+                    .later, history.name, current, note: "it has been corrected")
+            }
             try differences.add(.review, history.name, history.newest?.version, note: reason)
         }
         guard let newest = later.first else {

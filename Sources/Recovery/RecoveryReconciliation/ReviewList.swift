@@ -10,6 +10,9 @@ import Synchronization
 /// Its file has a sorted line for each reason of a record: the keyspace, the key in hexadecimal and the reason, with tabs
 /// between them.
 package final class ReviewList: Sendable {
+    /// Starts the reason of a record that an undo by element has left. A person's later edit can end its review.
+    package static let conflictPrefix: String = "conflict: "
+
     private let sorted: Mutex<ExternalSorter>
 
     package init(scratch: String) { sorted = Mutex(ExternalSorter(scratch: scratch)) }

@@ -52,6 +52,10 @@ CHANGED = {
     # The fixtures have no stored value, so they get the new default.
     "stored settings": {"scr-refuse": "patient-mismatch", "document-total-max": "1024TiB"},
 }
+# The notice of a mark also covers a wrong value that a recovery has left.
+REWORDED = (b"out of date: a recovery has undone later changes, which may include allergies, medication and corrections.",
+            (b"out of date or has wrong details: a recovery has undone later changes, or has left a wrong change for a person to correct. "
+             b"This may concern allergies, medication and personal details."))
 # Searches that release 0.1.0 could not run, and their matches. Deleted resources and old versions do not match.
 NEW_SEARCHES = {
     "Observation?patient=ada&code:text=weight": ["Observation/weight"],
@@ -103,7 +107,7 @@ def by_status(areas):
 
 
 def read_written(release):
-    return json.loads(lzma.decompress((RELEASES[release].folder / "expected.json.xz").read_bytes()))
+    return json.loads(lzma.decompress((RELEASES[release].folder / "expected.json.xz").read_bytes()).replace(*REWORDED))
 
 
 class Site:

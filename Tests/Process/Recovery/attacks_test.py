@@ -111,7 +111,7 @@ def test_a_revert_by_the_audit_logs_times(clusters):
             scene.team.ok(*suggested(printed, verb), *endpoints(cluster))
         plan = scene.team.json("recover", "show", directory)["planSha256"]
         printed = scene.team.ok("recover", "run", *common, "--plan", plan).stdout
-        assert printed.split()[-1] == "recovered" and "user delete" not in printed
+        assert re.fullmatch(r"recovered, but \d+ records? may still be wrong", printed.splitlines()[-1]) and "user delete" not in printed
     with check("the report's command brings back a copy of the expunged record"):
         scene.team.ok(*suggested(printed, "backup restore"))
         (_, key), = scene.erased

@@ -28,7 +28,7 @@ extension RecoveryHold.Reason {
         case .mergeWrite:
             "This was written while the patient was wrongly merged with another person, and has not been reviewed. It may be about that person. Confirm it before you rely on it"
         default:
-            "This patient's record is out of date: a recovery has undone later changes, which may include allergies, medication and corrections. Confirm them before you rely on it"
+            "This patient's record is out of date or has wrong details: a recovery has undone later changes, or has left a wrong change for a person to correct. This may concern allergies, medication and personal details. Confirm them before you rely on it"
         }
     }
 }

@@ -55,6 +55,7 @@ struct BackupImpactCommand: AsyncParsableCommand {
     var limit: UInt?
 
     func validate() throws {
+        try exclusions.requireWhole()
         _ = try repository.connection.backedUpKeyspace()
         guard (from == nil) == (to == nil), target.isGiven == (from == nil) else {
             throw ValidationError(

@@ -56,6 +56,7 @@ struct BackupReplayCommand: AsyncParsableCommand {
     private var expectedHash: String? { plan?.lowercased().filter { !$0.isWhitespace } }
 
     func validate() throws {
+        try exclusions.requireWhole()
         guard after <= until ?? after else { throw ValidationError("--until is before --after") }
         _ = try repository.connection.backedUpKeyspace()
         guard expectedHash.map({ Hex.decode($0)?.count == 32 }) ?? true else {

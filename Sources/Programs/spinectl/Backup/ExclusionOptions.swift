@@ -12,7 +12,7 @@ struct ExclusionOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Treat the writes of this period, or one user's in it, as the attack's. One time may be left out. Repeatable.",
+            "Treat the writes of this period, or one user's in it, as the attack's. One time may be left out. `recover plan` also takes /TYPE or /TYPE.ELEMENT after it. Repeatable.",
             valueName: "[name@]from..to"), transform: { try Exclusions.Rule(parsing: $0) })
     var exclude: [Exclusions.Rule] = []
 
@@ -48,6 +48,12 @@ struct ExclusionOptions: ParsableArguments {
     }
 
     var isEmpty: Bool { exclusions.rules.isEmpty && exclusions.entries.isEmpty }
+
+    /// For the commands that take or leave whole transactions.
+    func requireWhole() throws {
+        guard exclude.contains(where: { $0.element != nil }) else { return }
+        throw ValidationError("only `spinectl recover plan` can exclude by type or element")
+    }
 
     func validate() throws {
         guard !excludeActor.contains("") else {

@@ -12,6 +12,7 @@ struct HoldOptions: ParsableArguments {
     @OptionGroup var excluded: ExclusionOptions
 
     func validate() throws {
+        try excluded.requireWhole()
         guard !noHolds || excluded.isEmpty else {
             throw ValidationError(
                 "--exclude and --exclude-actor choose the holds, so omit them or --no-holds")

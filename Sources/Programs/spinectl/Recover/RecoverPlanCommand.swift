@@ -10,7 +10,8 @@ struct RecoverPlanCommand: AsyncParsableCommand {
         discussion: """
             If the cluster is the source of the backups, the plan reverts the damage in place. If it is empty, the plan \
             restores into it and replays the later writes. Without exclusions, those of the timeline's outliers are \
-            left out. The cluster is not changed.
+            left out. An exclusion that ends with /TYPE or /TYPE.ELEMENT undoes only those changes, and keeps later \
+            ones. The cluster is not changed.
             """,
         examples: [
             #"""
@@ -22,6 +23,10 @@ struct RecoverPlanCommand: AsyncParsableCommand {
             --identity identity.txt --signer signer.txt \
             --repository s3://backups/prod --new-repository s3://backups/prod-2 \
             --trusted-before 2026-03-01T09:30:00Z
+            """#,
+            #"""
+            spinectl recover plan incident --context old \
+            --exclude registry@2026-03-01T09:30:00Z../Patient.birthDate
             """#,
         ])
 

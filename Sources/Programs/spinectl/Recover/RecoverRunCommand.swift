@@ -129,11 +129,18 @@ struct RecoverRunCommand: AsyncParsableCommand {
                 "warning: a plan of version 1 was not reconciled with the archive; run `spinectl recover check`"
             )
         }
+        let limits: [String] = [report.account?.doubt, report.account?.limitation].compactMap(
+            \.self)
         try output.print(
             columns: [],
             rows: RecoverCommand.rows(
                 report.facts + [("Report", ["\(directory[.page]), signed by \(signed.signer)"])])
-                + [[report.account?.limitation.map { "recovered, but \($0)" } ?? "recovered"]],
+                + [
+                    [
+                        "recovered"
+                            + (limits.isEmpty ? "" : ", but \(limits.joined(separator: ", and "))")
+                    ]
+                ],
             json: report)
     }
 

@@ -35,3 +35,16 @@ package struct ArchivedTransaction: Sendable {
         }
     }
 }
+
+extension ArchivedTransaction {
+    /// One change, with the author and the time of `origin`.
+    package init(
+        of after: RecordVersion, over before: RecordVersion?, in group: KeyspaceID,
+        as origin: RecordVersion
+    ) {
+        self.init(
+            keyspace: group, revision: origin.modRevision, time: Authorship.Origin(origin).time,
+            actor: origin.authorship.author, isTrusted: true,
+            changes: [Change(before: before, after: after)])
+    }
+}

@@ -148,7 +148,11 @@ struct ExclusionResolver {
         var (covered, unknown): ([Commit], [Commit]) = ([], [])
         for (period, commit) in outside where !given.excludes(actor: actor, at: commit.time) {
             if let time = log.entryTime(of: commit) {
-                guard Exclusions([period]).excludes(actor: actor, at: time) else { continue }
+                guard Exclusions([period.widened]).excludes(actor: actor, at: time) else {
+                    continue
+                }
+                var commit: Commit = commit
+                for index in commit.rules.indices { commit.rules[index].element = period.element }
                 covered.append(commit)
                 periods.insert(period)
             } else if let from = period.from, commit.time < from,

@@ -1,15 +1,20 @@
 import BackupRepository
+import FHIRSchema
 import Primitives
 import RecordModel
 import RecoveryRepository
 
 extension Exclusions.Rule {
-    /// - Parameter text: `FROM..TO` or `NAME@FROM..TO`. One of the times may be left out, and a name may contain `@`.
+    /// The server keeps records of its own in step with these, so their writes are undone only whole.
+    private static let wholeTypes: Set<String> = ["Binary", "Bundle", "Subscription"]
+
+    /// - Parameter text: `[NAME@]FROM..TO[/TYPE[.ELEMENT]]`. One of the times may be left out, and a name may contain `@`.
     package init(parsing text: String) throws(BackupProblem) {
         let at = text.lastIndex(of: "@")
         let actor = at.map { String(text[..<$0]) }
-        let ends = text[(at.map(text.index(after:)) ?? text.startIndex)...]
-            .split(separator: "..", omittingEmptySubsequences: false)
+        let parts: [Substring] = text[(at.map(text.index(after:)) ?? text.startIndex)...]
+            .split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        let ends = parts[0].split(separator: "..", omittingEmptySubsequences: false)
         guard ends.count == 2, actor != "", ends != ["", ""] else {
             throw BackupProblem(
                 .refused, "it must be FROM..TO or NAME@FROM..TO, with at least one of the times")
@@ -24,6 +29,44 @@ extension Exclusions.Rule {
         if let from, let to, to < from {
             throw BackupProblem(.refused, "its start is after its end")
         }
+        if parts.count > 1 { element = try Self.element(parsing: String(parts[1])) }
+    }
+
+    /// Checks a path against FHIR's definitions, and returns it as `ExclusionRule.element` has it.
+    package static func element(parsing path: String) throws(BackupProblem) -> String {
+        var names: [String] = path.split(separator: ".", omittingEmptySubsequences: false).map(
+            String.init)
+        guard var type = Schema.r4.resourceType(named: names[0]) else {
+            throw BackupProblem(.refused, "\(names[0].debugDescription) is not a resource type")
+        }
+        guard !wholeTypes.contains(names[0]) else {
+            throw BackupProblem(
+                .refused, "the writes of a \(names[0]) are undone only whole; leave the type out")
+        }
+        for index in names.indices.dropFirst() {
+            let (name, owner): (String, String) = (
+                names[index], names[..<index].joined(separator: ".")
+            )
+            let property: Property? = type.property(named: name)
+            guard type.primitive == nil, index > 1 || name != "id",
+                let element = property?.element
+                    ?? type.element(named: name.replacing("[x]", with: ""))
+            else {
+                throw BackupProblem(
+                    .refused,
+                    "\(owner) has no element \(name.debugDescription) that can be selected")
+            }
+            if index == names.count - 1 {
+                names[index] = element.name + (element.isChoice ? "[x]" : "")
+            } else if let property {
+                type = property.type
+            } else {
+                throw BackupProblem(
+                    .refused,
+                    "name the type of \(owner).\(name), as in \(element.types[0].propertyName)")
+            }
+        }
+        return names.joined(separator: ".")
     }
 }
 

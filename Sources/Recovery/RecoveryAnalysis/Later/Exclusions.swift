@@ -88,7 +88,7 @@ package struct Exclusions: Sendable {
 
     private mutating func index() {
         (moments, periods) = ([:], [])
-        for rule in rules where rule.isResolved {
+        for rule in rules where rule.isResolved && rule.element == nil {
             if let time = rule.from, time == rule.to {
                 moments[time, default: []].append(rule)
             } else {

@@ -11,6 +11,14 @@ package struct ExclusionRule: Codable, Hashable, Sendable {
     /// With `revision`, one transaction: the name of its keyspace, or of its partition.
     package var keyspace: String?
     package var revision: Int64?
+    /// Narrows it to the changes of one resource type or element, such as `Patient` or `Patient.name.family`. The name of a
+    /// choice ends with `[x]`. Such a rule excludes no transaction.
+    package var element: String?
+
+    /// The rule for the whole transactions.
+    package var widened: ExclusionRule {
+        ExclusionRule(actor: actor, from: from, to: to, keyspace: keyspace, revision: revision)
+    }
 
     package init(
         actor: String? = nil, from: UTCTime? = nil, to: UTCTime? = nil,

@@ -22,13 +22,15 @@ package struct ImpactOperation {
         (self.undoing, self.scope) = (undoing, scope)
     }
 
-    package func run(in whole: Chain, reader: LaterReader, workspace: Workspace) async throws
-        -> ImpactReport
-    {
+    /// - Parameter begun: a report that has other lines already.
+    package func run(
+        in whole: Chain, reader: LaterReader, addingTo begun: ImpactReport? = nil,
+        workspace: Workspace
+    ) async throws -> ImpactReport {
         let identities: [AgeIdentity] = reader.identities
         let keyspaces: [KeyspaceID]? = scope.keyspace.map { [$0] }
         let chain = whole.focused(on: keyspaces)
-        let report = ImpactReport(workspace: workspace)
+        let report = begun ?? ImpactReport(workspace: workspace)
         switch undoing {
         case .revert(let period, let exclusions):
             let (_, source) = try await ArchiveWalk.open(

@@ -87,8 +87,27 @@ package struct ArchivePlanner {
         "no archived write matches \(rule.argument); \(advice)"
     }
 
+    /// Adds the changes by element to a plan that selects some.
+    ///
+    /// - Parameter impact: gets a revert's. A restore's report has every later write anyway.
+    func preview(_ plan: inout RecoveryPlan, describingIn impact: ImpactReport?) async throws
+        -> ElementPreview?
+    {
+        guard plan.corrections != nil else { return nil }
+        let undo = try await ElementUndo(
+            plan, among: try await reader.transactions(toRevertAfter: plan.clean, in: chain),
+            workspace: workspace)
+        let preview = try await ElementPreview(
+            undo, describingIn: plan.method == .revert ? impact : nil, scratch: workspace.scratch)
+        plan.expected += preview.totals
+        plan.keyspaces = Set(plan.keyspaces + undo.bases.map(\.name)).sorted()
+        return preview
+    }
+
     /// The changes that the plan undoes.
-    package func impact(of plan: RecoveryPlan) async throws -> ImpactReport {
+    package func impact(of plan: RecoveryPlan, addingTo begun: ImpactReport? = nil) async throws
+        -> ImpactReport
+    {
         let operation: ImpactOperation =
             plan.method == .revert
             ? ImpactOperation(
@@ -96,7 +115,8 @@ package struct ArchivePlanner {
             : ImpactOperation(
                 .restore(.time(plan.clean), point: nil, excluding: Exclusions(plan.exclusions)),
                 scope: RecordScope(keyspace: nil, prefix: []))
-        return try await operation.run(in: chain, reader: reader, workspace: workspace)
+        return try await operation.run(
+            in: chain, reader: reader, addingTo: begun, workspace: workspace)
     }
 
     /// - Returns: also `Exclusions.extended`.
@@ -148,7 +168,7 @@ package struct ArchivePlanner {
         }
         plan.warnings += doubts.withLock { $0 }
         try await examineTakeovers(for: &plan, excludes: exclusions.rules.isEmpty, live)
-        plan.timeline = AuthorTimeline(timeline, preferring: plan.exclusions.compactMap(\.actor))
+        plan.timeline = AuthorTimeline(timeline, preferring: plan.rules.compactMap(\.actor))
         let current = chain.entries.filter { $0.sequence >= chain.spans.last?.point.sequence ?? 0 }
         plan.comparedKeyspaces = Set(current.flatMap(\.parts).map(\.keyspaceName))
             .subtracting([KeyspaceID.system.name]).sorted()
@@ -167,7 +187,7 @@ package struct ArchivePlanner {
                     excluded.excludes(actor: found.actor, at: $0)
                 }
             }
-            guard !plan.exclusions.isEmpty else {
+            guard !plan.rules.isEmpty else {
                 throw BackupProblem(
                     .refused,
                     lasting.first
@@ -302,7 +322,7 @@ package struct ArchivePlanner {
                 "no archived write matches \(CSV.escaped(rule.argument)), but \(CSV.escaped(actor)) wrote in that period; \(Self.advice)"
             )
         }
-        guard plan.method == .restore || unmatched.count < plan.exclusions.count else {
+        guard plan.method == .restore || unmatched.count < plan.rules.count else {
             throw BackupProblem(
                 .refused, "no archived write matches the exclusions; \(Self.advice)")
         }

@@ -98,7 +98,11 @@ package struct Incident: Sendable {
                 ? excludes("", at: max(outlier.onset, start)) : rest.suspects.isEmpty
             return isCovered ? nil : rest
         }
-        warnings += Self.listed(missed).map { "not excluded, so it stays in force: \($0)" }
+        let state: String =
+            given.rules.contains { $0.element != nil }
+            ? "it stays in force, apart from the selected types and elements"
+            : "not excluded, so it stays in force"
+        warnings += Self.listed(missed).map { "\(state): \($0)" }
         // The records that a reverted attack created can make another's deletions look like a queue's.
         let hasRevert: Bool = evidence.authors.contains { $0.recovery == .revert }
         if !writes.isEmpty || !given.rules.isEmpty || hasRevert {
@@ -223,5 +227,6 @@ extension Exclusions.Rule {
     package var argument: String {
         let times: [String] = [from, to].map { $0?.description ?? "" }
         return (actor.map { "\($0)@" } ?? "") + times.joined(separator: "..")
+            + (element.map { "/\($0)" } ?? "")
     }
 }

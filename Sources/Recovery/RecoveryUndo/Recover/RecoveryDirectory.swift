@@ -24,6 +24,8 @@ package struct RecoveryDirectory: Sendable {
         case revertList = "revert.list"
         case replayList = "replay.list"
         case mergesList = "merges.list"
+        case conflictsList = "conflicts.list"
+        case elements = "impact/elements.csv"
         case impact, review
     }
 
@@ -83,11 +85,13 @@ package struct RecoveryDirectory: Sendable {
     }
 
     package func impactHash() throws -> String {
-        let file = try FileHandle(forReadingFrom: URL(fileURLWithPath: "\(self[.impact])/all.csv"))
-        defer { try? file.close() }
         let hasher = try RunningSHA256()
-        while let piece = try file.read(upToCount: 1 << 20), !piece.isEmpty {
-            try hasher.update(Bytes(piece))
+        for path in ["\(self[.impact])/all.csv"] + (has(.elements) ? [self[.elements]] : []) {
+            let file = try FileHandle(forReadingFrom: URL(fileURLWithPath: path))
+            defer { try? file.close() }
+            while let piece = try file.read(upToCount: 1 << 20), !piece.isEmpty {
+                try hasher.update(Bytes(piece))
+            }
         }
         return Hex.encode(try hasher.finish())
     }
@@ -95,7 +99,9 @@ package struct RecoveryDirectory: Sendable {
     package func checkImpact(of plan: RecoveryPlan) throws {
         guard (try? impactHash()) == plan.impactSha256 else {
             throw BackupProblem(
-                .altered, object: "\(self[.impact])/all.csv",
+                .altered,
+                object: "\(self[.impact])/all.csv"
+                    + (plan.corrections == nil ? "" : " or elements.csv"),
                 "missing, or changed since the plan was made; put the original back, or make the plan again"
             )
         }

@@ -3,7 +3,7 @@ import Primitives
 import RecoveryReconciliation
 import RecoveryRepository
 
-/// A recovery as one HTML file without scripts or outside assets. It holds no record.
+/// A recovery as one HTML file without scripts or outside assets. Only `examples` quotes records.
 package struct RecoveryPage {
     package enum Occasion: String {
         case plan = "Recovery plan"
@@ -20,6 +20,8 @@ package struct RecoveryPage {
     package var remaining: [(name: String, count: Int)] = []
     /// The steps, the tasks and other results. The values are not escaped.
     package var facts: [(name: String, values: [String])] = []
+    /// Of the changes to selected elements. The values are not escaped.
+    package var examples: [(name: String, values: [String])] = []
     /// The key that signs the report.
     package var signer: Signer?
 
@@ -37,7 +39,7 @@ package struct RecoveryPage {
         let outdated: [String] = verdict == nil ? [] : plan.account?.changes.map(\.sentence) ?? []
         let current: [String] = plan.warnings.filter { !outdated.contains($0) }
         let warnings: String = current.map { "<li>\(Self.text($0))" }.joined(separator: "\n")
-        let chart: String? = timeline.map { TimelineChart($0, excluding: plan.exclusions).html }
+        let chart: String? = timeline.map { TimelineChart($0, excluding: plan.rules).html }
         let details: [(name: String, values: [String])] =
             plan.facts.filter { $0.values != plan.warnings } + [
                 ("Plan", [planSha256]), ("Report signed by", signer.map { ["\($0)"] } ?? []),
@@ -45,6 +47,7 @@ package struct RecoveryPage {
         let sections: [(title: String, body: String)] = [
             ("Warnings", warnings.isEmpty ? "" : "<ul>\(warnings)</ul>"),
             (isForecast ? "Expected to remain" : "Remaining", Self.figures(remaining)),
+            ("Examples of the selected elements", Self.table(examples)),
             ("Changes by author", chart ?? ""),
             (
                 isForecast ? "Expected account" : "Account",

@@ -16,7 +16,16 @@ extension RecoveryPlan {
         }
         try require(formatVersion > 1, or: "it has version 1")
         try require(clean <= until, or: "its last clean moment is after its end, \(until)")
-        for rule in exclusions {
+        try require(
+            exclusions.allSatisfy { $0.element == nil }
+                && (corrections == nil || formatVersion > 2),
+            or: "only the corrections of version 3 can select by type or element")
+        for name in (corrections ?? []).map({ $0.element ?? "" }) {
+            try require(
+                (try? Exclusions.Rule.element(parsing: name)) == name,
+                or: "it selects the unknown element \(name.debugDescription)")
+        }
+        for rule in rules {
             // A restore would keep the excluded writes before the clean moment.
             try require(
                 rule.from.map { $0 > clean } == true,
@@ -25,7 +34,7 @@ extension RecoveryPlan {
                 (rule.keyspace == nil) == (rule.revision == nil) && rule.isResolved,
                 or: "an excluded transaction lacks its keyspace, revision or commit time")
         }
-        try require(method == .restore || !exclusions.isEmpty, or: "it reverts nothing")
+        try require(method == .restore || !rules.isEmpty, or: "it reverts nothing")
         // Without it, the replay would apply whatever the archive has now.
         try require(method == .revert || replayPlan != nil, or: "it lacks the hash of its replay")
     }

@@ -47,7 +47,7 @@ extension RecoveryPlan {
 
     /// It has no expected hash: in a busy cluster, some record always changes before the approval, and is then kept.
     var revert: RevertOperation {
-        let start: UTCTime = exclusions.compactMap(\.from).reduce(until, min)
+        let start: UTCTime = rules.compactMap(\.from).reduce(until, min)
         // An excluded write may have been replayed, or have affected others, after its own period.
         var revert = RevertOperation(
             undoing: start...until, scope: RecordScope(keyspace: nil, prefix: []))
@@ -111,6 +111,7 @@ extension Reconciliation {
                 repository: plan.repository), in: chain, identities: identities,
             workspace: workspace)
         (scope.newKeyspaces, scope.backupsBegin) = (plan.newKeyspaces ?? [], plan.backupsBegin)
+        scope.corrections = plan.corrections ?? []
         scope.options =
             plan.signers.flatMap { ["--signer", $0] }
             + plan.distrusted.flatMap { ["--distrust", $0] } + options

@@ -14,7 +14,7 @@ package struct RecoveryPlan: Codable, Sendable {
     package typealias Method = Reconciliation.Method
 
     package enum Step: String, Codable, Sendable {
-        case restore, revert, replay, verify, release, backups, reconcile
+        case restore, revert, replay, correct, verify, release, backups, reconcile
     }
 
     private static let formatName = "spine-recovery-plan"
@@ -75,6 +75,9 @@ package struct RecoveryPlan: Codable, Sendable {
     /// The forecast of the reconciliation.
     package var account: Account?
 
+    /// The rules that select by type or element. A plan with any has version 3, so that no earlier program runs it.
+    package var corrections: [Exclusions.Rule]?
+
     package init(
         _ method: Method, of incident: Incident, until: UTCTime, cluster: String,
         repository: String, trust: Trust
@@ -82,8 +85,11 @@ package struct RecoveryPlan: Codable, Sendable {
         (self.method, self.cluster, self.repository) = (method, cluster, repository)
         (clean, self.until, lastWrite) = (incident.clean, until, until)
         (exclusions, damage, warnings) = (
-            incident.exclusions.rules, incident.damage, incident.warnings
+            incident.exclusions.rules.filter { $0.element == nil }, incident.damage,
+            incident.warnings
         )
+        let narrow: [Exclusions.Rule] = incident.exclusions.rules.filter { $0.element != nil }
+        if !narrow.isEmpty { (corrections, formatVersion) = (narrow, 3) }
         signers = trust.signers.map(\.description)
         distrusted = trust.keys.distrusted.map { "\($0)@\($1)" }.sorted()
         (trustedBefore, newRepository) = (trust.trustedBefore, repository)
@@ -91,7 +97,7 @@ package struct RecoveryPlan: Codable, Sendable {
 
     package init(parsing file: Bytes, named name: String) throws(BackupProblem) {
         self = try SignedDocument.decode(
-            file, format: Self.formatName, versions: 1...2, named: name)
+            file, format: Self.formatName, versions: 1...3, named: name)
         try account?.requireSoundCounts(in: name)
     }
 
@@ -112,10 +118,16 @@ package struct RecoveryPlan: Codable, Sendable {
 
     package var steps: [Step] {
         guard formatVersion > 1 else { return stepsOfVersionOne }
-        return method == .revert
-            ? [.revert, .verify, .backups, .reconcile]
-            : [.restore, .replay, .verify, .release, .backups, .reconcile]
+        let correct: [Step] = corrections == nil ? [] : [.correct]
+        guard method == .revert else {
+            return [.restore, .replay] + correct + [.verify, .release, .backups, .reconcile]
+        }
+        let revert: [Step] = exclusions.isEmpty && corrections != nil ? [] : [.revert]
+        return revert + correct + [.verify, .backups, .reconcile]
     }
+
+    /// The exclusions and the corrections.
+    var rules: [Exclusions.Rule] { exclusions + (corrections ?? []) }
 
     /// The keyspaces of the replay for which the user needs permission from the start. A restore brings the created ones
     /// into being, and nobody can grant a permission on them before that.
@@ -160,17 +172,18 @@ package struct RecoveryPlan: Codable, Sendable {
             method == .restore
             ? "restore into the empty cluster \(cluster), and replay the later writes that are not excluded"
             : "revert the excluded writes in the running cluster \(cluster)"
-        let excluded: [String] = exclusions.map { rule in
+        let excluded: [String] = rules.map { rule in
+            let part: String = rule.element.map { "only the changes of \($0) in " } ?? ""
             if let keyspace = rule.keyspace, let revision = rule.revision {
                 let author: String = rule.actor.map { " of \($0)" } ?? ""
                 return
-                    "the transaction \(keyspace)@\(revision)\(author), committed at \(rule.from ?? clean)"
+                    "\(part)the transaction \(keyspace)@\(revision)\(author), committed at \(rule.from ?? clean)"
             }
             let whose: String =
                 rule.actor.map {
                     $0.isEmpty ? "the writes without an author" : "the writes of \($0)"
                 } ?? "all writes"
-            return "\(whose) from \(rule.from ?? clean) to \(rule.to ?? until)"
+            return "\(part)\(whose) from \(rule.from ?? clean) to \(rule.to ?? until)"
         }
         let all: [(name: String, values: [String])] = [
             ("Action", [action]), ("Steps", [steps.map(\.rawValue).joined(separator: ", ")]),

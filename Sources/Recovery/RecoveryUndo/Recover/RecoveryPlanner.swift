@@ -37,7 +37,7 @@ package struct RecoveryPlanner {
             )
         }
         let (drafted, archive) = try await draft()
-        var plan = try await rehearse(drafted, archive, in: directory)
+        var (plan, preview) = try await rehearse(drafted, archive, in: directory)
         try await target.reading {
             try await archive.forecast(&plan, on: $0, csv: directory[.forecast])
         }
@@ -49,6 +49,7 @@ package struct RecoveryPlanner {
         try plan.requireRunnable()
         var page = RecoveryPage(.plan, of: plan, planSha256: try plan.hash())
         (page.timeline, page.account) = (plan.timeline, plan.account?.totals ?? [])
+        page.examples = preview?.examples ?? []
         try directory.write(Bytes(page.html.utf8), to: .planPage)
         try directory.save(plan, as: .plan)
     }
@@ -210,10 +211,13 @@ package struct RecoveryPlanner {
     /// Makes the revert's dry run and the impact report, and replaces the files of an earlier plan.
     @inline(never) private func rehearse(
         _ draft: RecoveryPlan, _ archive: ArchivePlanner, in directory: RecoveryDirectory
-    ) async throws -> RecoveryPlan {
+    ) async throws -> (RecoveryPlan, ElementPreview?) {
         workspace.note("[4/4] listing the affected patients")
         var plan = draft
-        if plan.method == .revert {
+        let impact = ImpactReport(workspace: workspace)
+        let preview: ElementPreview? = try await archive.preview(&plan, describingIn: impact)
+        if preview != nil { try await target.requireRights(toReplay: plan.keyspacesAtStart) }
+        if plan.steps.contains(.revert) {
             var revert = plan.revert
             (revert.isDryRun, revert.reader) = (true, archive.reader)
             let found = try await revert.run(from: backups, on: target.connection)
@@ -225,13 +229,13 @@ package struct RecoveryPlanner {
             )
         }
         try directory.remove(.plan, .planPage, .forecast, .approval, .clusterApproval, .impact)
-        let impact = try await archive.impact(of: plan)
-        try impact.write(into: directory[.impact])
+        try await archive.impact(of: plan, addingTo: impact).write(into: directory[.impact])
+        try preview?.write(to: directory[.elements])
         let totals = try impact.totals()
         plan.expected.append(
             "\(impact.summary.changes.counting("change")) undone\(plan.method == .restore ? " until the replay" : ""), for \(totals.patients.counting("patient")) and \(totals.organisations.count.counting("organisation"))"
         )
         plan.impactSha256 = try directory.impactHash()
-        return plan
+        return (plan, preview)
     }
 }

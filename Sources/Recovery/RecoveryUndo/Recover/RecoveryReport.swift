@@ -46,7 +46,7 @@ package struct RecoveryReport: Codable, Sendable {
 
     package init(decoding content: Bytes, named name: String) throws(BackupProblem) {
         self = try SignedDocument.decode(
-            content, format: Self.formatName, versions: 1...2, named: name)
+            content, format: Self.formatName, versions: 1...3, named: name)
         for each in [account, plan.account] { try each?.requireSoundCounts(in: name) }
     }
 
@@ -68,8 +68,9 @@ package struct RecoveryReport: Codable, Sendable {
         guard account.isComplete else {
             return "NOT recovered: \(account.unaccounted.counting("unaccounted difference"))"
         }
-        return account.limitation.map { "Recovered as far as was compared: \($0)" }
-            ?? "Recovered: every difference is accounted for"
+        let doubt: String = account.doubt.map { ", but \($0)" } ?? ""
+        return account.limitation.map { "Recovered as far as was compared\(doubt): \($0)" }
+            ?? "Recovered" + (doubt.isEmpty ? ": every difference is accounted for" : doubt)
     }
 
     /// - Parameter signer: nil for the unsigned page of a later check.

@@ -67,8 +67,10 @@ extension RecoveryRun {
             plan, in: chain, identities: backups.identities, options: options, workspace: workspace)
         reconciliation.scope.unreadable = try await target.unreadable(in: chain)
         reconciliation.scope.recovered =
-            report.steps.last { $0.step == .revert || $0.step == .replay }?.finished
-        let lists: [RecoveryDirectory.File] = [.revertList, .replayList, .mergesList]
+            report.steps.last { [.revert, .replay, .correct].contains($0.step) }?.finished
+        let lists: [RecoveryDirectory.File] = [
+            .revertList, .replayList, .mergesList, .conflictsList,
+        ]
         let (reviews, csv) = (lists.filter(directory.has).map { directory[$0] }, directory[list])
         let account: Account = try await target.reading {
             try await reconciliation.check($0, reviews: reviews, csv: csv)
@@ -107,7 +109,11 @@ extension RecoveryRun {
     private func reviewTasks(_ account: Account, _ holds: HoldSurvey, options: [String]) -> [String]
     {
         var tasks: [String] = []
-        if account[.review] > 0 {
+        if account[.review] > 0, plan.corrections != nil {
+            tasks.append(
+                "review \(account[.review].counting("record")) in \(account.list ?? "the list of differences"), and correct each by hand"
+            )
+        } else if account[.review] > 0 {
             let place: String =
                 plan.method == .revert
                 ? directory[.kept]

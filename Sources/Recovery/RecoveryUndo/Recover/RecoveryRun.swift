@@ -155,6 +155,7 @@ package struct RecoveryRun {
         case .restore: try await restore()
         case .revert: try await revert()
         case .replay: try await replay()
+        case .correct: try await correct(with: reader)
         case .verify: try await verify()
         case .release: try await release()
         case .backups: try await startBackups()
@@ -251,7 +252,7 @@ package struct RecoveryRun {
 
     private mutating func verify() async throws -> Outcome {
         let notices = try await holdSubscriptions()
-        if plan.method == .revert {
+        if plan.steps.contains(.revert) {
             var revert = plan.revert
             revert.isDryRun = true
             let merged = ReviewList(scratch: workspace.scratch)
@@ -275,7 +276,7 @@ package struct RecoveryRun {
         let documents: String = try await repairDocuments()
         let holds = try await HoldsOperation().run(on: connection, workspace).total
         report.counts["holds"] = holds
-        let found: String = plan.method == .revert ? "nothing more to revert, " : ""
+        let found: String = plan.steps.contains(.revert) ? "nothing more to revert, " : ""
         return Outcome(
             .verify, "\(found)\(holds.counting("hold")) left\(documents)" + detail(of: notices))
     }

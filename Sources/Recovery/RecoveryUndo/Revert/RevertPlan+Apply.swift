@@ -69,7 +69,7 @@ extension RevertPlan {
         }
         try await applyUnits(sessions, finish)
         for (_, own) in Dictionary(grouping: blocked, by: \.keyspace.whole) {
-            try await unblock(own).forEach(finish)
+            try await writer.unblock(own).forEach(finish)
         }
         // An excluded merge in the other direction may have stood in the way until now.
         let amended = try results.cursor()
@@ -138,33 +138,6 @@ extension RevertPlan {
         workspace.warn(
             "\(divided.count.counting("set")) of linked transactions took several writes each, so readers may have seen parts; \(divided.count(where: units.isKept)) stopped at a conflict, and may stay reverted in part"
         )
-    }
-
-    /// Resources whose unique values were swapped block each other. This restores those that only such resources block.
-    private func unblock(_ blocked: [Step]) async throws -> [Step] {
-        var (free, done, count) = (blocked, [Step](), 0)
-        while count != free.count {
-            let keys = free.map(\.key)
-            var rest = free[...]
-            (count, free) = (free.count, [])
-            try await Self.process {
-                rest.popFirst()
-            } with: { [writer] in
-                try await writer.call($0, vacating: keys, checkOnly: true).duplicate
-            } then: { step, isDuplicate in
-                guard isDuplicate else { return free.append(step) }
-                done.append(step)
-                done[done.count - 1].action = .keepDuplicate
-            }
-        }
-        for var step in done where !step.facts.isEmpty {
-            step.action = .restrict
-            _ = try await writer.write(step, nil)
-        }
-        while let step = free.popLast() {
-            done.append(try await writer.write(step, nil, vacating: free.map(\.key)))
-        }
-        return done
     }
 
     /// A receipt answers a request's retry with success, so it goes when a resource of its transaction is reverted.

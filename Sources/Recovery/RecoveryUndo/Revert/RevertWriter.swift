@@ -183,6 +183,33 @@ final class RevertWriter: Sendable {
         )
     }
 
+    /// Resources whose unique values were swapped block each other. This restores those that only such resources block.
+    func unblock(_ blocked: [Step]) async throws -> [Step] {
+        var (free, done, count) = (blocked, [Step](), 0)
+        while count != free.count {
+            let keys = free.map(\.key)
+            var rest = free[...]
+            (count, free) = (free.count, [])
+            try await RevertPlan.process {
+                rest.popFirst()
+            } with: { [self] in
+                try await call($0, vacating: keys, checkOnly: true).duplicate
+            } then: { step, isDuplicate in
+                guard isDuplicate else { return free.append(step) }
+                done.append(step)
+                done[done.count - 1].action = .keepDuplicate
+            }
+        }
+        for var step in done where !step.facts.isEmpty {
+            step.action = .restrict
+            _ = try await write(step, nil)
+        }
+        while let step = free.popLast() {
+            done.append(try await write(step, nil, vacating: free.map(\.key)))
+        }
+        return done
+    }
+
     /// Calls `Reconcile/Revert`.
     func call(
         _ step: Step, with others: ArraySlice<Step> = [], vacating: [Bytes] = [],

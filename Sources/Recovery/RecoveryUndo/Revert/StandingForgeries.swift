@@ -15,8 +15,11 @@ final class StandingForgeries {
 
     /// Takes a step that has been compared with the cluster.
     func add(_ step: RevertPlan.Step) throws {
-        for mark in try step.marks() {
-            let base: KeyspaceID = step.keyspace.whole
+        try add(try step.marks(), in: step.keyspace.whole)
+    }
+
+    func add(_ found: [RecoveryHold], in base: KeyspaceID) throws {
+        for mark in found {
             let sorter: ExternalSorter = marks[base] ?? ExternalSorter(scratch: scratch)
             try sorter.add(key: mark.key[...], value: mark.value[...])
             marks[base] = sorter
@@ -25,10 +28,10 @@ final class StandingForgeries {
 
     /// It may be repeated.
     func placeMarks(on cluster: any ClusterAccess) async throws {
-        for (base, sorter) in marks {
+        for base in marks.keys {
             try await cluster.run(keyspace: base.name) { client in
                 do {
-                    try await Self.place(sorter, through: client)
+                    try await forEachBatch(in: base) { try await client.place(marks: $0) }
                 } catch let error as SpineError where error.cause == .permissionDenied {
                     throw BackupProblem(
                         .refused,
@@ -39,18 +42,24 @@ final class StandingForgeries {
         }
     }
 
-    private static func place(
-        _ sorter: ExternalSorter, through client: SpineClient
-    ) async throws {
-        let cursor = try sorter.cursor()
-        var batch: [RecoveryHold] = []
+    /// Each mark comes once.
+    func forEachBatch(in base: KeyspaceID, _ body: ([RecoveryHold]) async throws -> Void)
+        async throws
+    {
+        guard let cursor = try marks[base]?.cursor() else { return }
+        var (batch, last): ([RecoveryHold], ArraySlice<UInt8>) = ([], [])
         while let (key, value) = try cursor.next() {
-            if let mark = RecoveryHold(key: Bytes(key), value: Bytes(value)) { batch.append(mark) }
-            guard batch.count == RecoveryHold.batchMax else { continue }
-            try await client.place(marks: batch)
-            batch = []
+            guard key != last, let mark = RecoveryHold(key: Bytes(key), value: Bytes(value)) else {
+                continue
+            }
+            if batch.count == RecoveryHold.batchMax {
+                try await body(batch)
+                batch = []
+            }
+            batch.append(mark)
+            last = key
         }
-        try await client.place(marks: batch)
+        try await body(batch)
     }
 }
 
