@@ -12,7 +12,8 @@ package struct IndexDefinition: Sendable {
     /// The extractor's version. Raise it, at a new cluster level, when any resource would get other terms.
     static let version: Int = 5
     /// A write of a resource with more terms is refused, because a group applies nothing else while it stores them.
-    package static let termsMax: Int = 250_000
+    /// An update at the limit stays within the 500 ms after which other requests are refused.
+    package static let termsMax: Int = 100_000
     /// Of one resource's terms, with repeats and two bytes for each length. One step of the indexer then fits into a log entry.
     package static let termBytesMax: Int = 24 << 20
 

@@ -19,7 +19,7 @@ SYSTEM = "https://hospital.example/fhir/Id/patient-administration-system"
 # Release 0.5.0 leaves it out of the index.
 LARGE = {"resourceType": "Patient", "id": "large", "identifier": [{"system": SYSTEM, "value": f"{n:010}"} for n in range(60_000)]}
 SMALL = {"resourceType": "Patient", "id": "small", "gender": "male"}
-TOO_LARGE = {"resourceType": "Basic", "id": "b", "code": {"coding": [{"code": str(n)} for n in range(250_000)]}}
+TOO_LARGE = {"resourceType": "Basic", "id": "b", "code": {"coding": [{"code": str(n)} for n in range(100_000)]}}
 
 
 def resources_read(server, query, expected):
@@ -57,7 +57,7 @@ def test_a_large_patient_costs_other_searches_nothing(clusters, base):
 @pytest.mark.parametrize("base", BASES)
 def test_too_many_terms_are_refused(clusters, base, tmp_path):
     cluster = clusters.serving(nodes=1)
-    server, cause = serving(cluster, base), "250001 index terms, and the limit is 250000. Give it fewer values for 'code'"
+    server, cause = serving(cluster, base), "100001 index terms, and the limit is 100000. Give it fewer values for 'code'"
     response = server.put("Basic/b", TOO_LARGE)
     assert response.status == 422 and cause in response.body.decode(), response
     entries = [{"resource": each, "request": {"method": "PUT", "url": f"{each['resourceType']}/{each['id']}"}} for each in (SMALL, TOO_LARGE)]
@@ -103,7 +103,7 @@ def test_the_largest_group_is_restored(clusters):
     site = Site(clusters)
     source, point = site.cluster(), site.path("point")
     server = serving(source, "fhir")
-    members = [f"Device/{uuid.UUID(int=n * 7919 << 64)}-{'x' * 27}" for n in range(124_990)]
+    members = [f"Device/{uuid.UUID(int=n * 7919 << 64)}-{'x' * 27}" for n in range(49_990)]
     group = {"resourceType": "Group", "id": "g", "type": "device", "actual": True, "member": [{"entity": {"reference": each}} for each in members]}
     response = server.put("Group/g", json.dumps(group, separators=(",", ":")).encode(), Prefer="return=minimal")
     # On a busy machine it takes longer than a write may wait.
