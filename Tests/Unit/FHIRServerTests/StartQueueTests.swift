@@ -60,6 +60,11 @@ import Testing
         world.finishAll()
         let turn = world.turn()
         #expect(turn.count == Queue.lightMax)
+        world.now = Queue.period
+        let next = world.turn()
+        world.now = 2 * Queue.period
+        let alone = world.turn()
+        #expect(next.count == Queue.lightMax && alone.count == Queue.quietMax)
     }
 
     @Test func callersWithQueuesAlternate() {

@@ -15,11 +15,12 @@ final class RequestStarter: @unchecked Sendable {
     /// What the transport holds for a request, beside its head and the start of its body.
     private static let requestBytes: Int = 4 << 10
     private static let unaskedBodyBytesMax: Int = 64 << 10
-    /// NIO looks at its sockets only when no task is ready, so a turn waits for a timer.
+    /// NIO looks at its sockets only when no task is ready, so a turn waits for the other tasks, and then for a timer.
     private static let pause: TimeAmount = .microseconds(25)
     /// While no request may start, turns only look for late requests and the end of the period.
     private static let idlePause: TimeAmount = .milliseconds(5)
-    private static let postponementsMax: Int = 3
+    /// Other threads may add tasks without end.
+    private static let postponementsMax: Int = 100
 
     private let loop: any EventLoop
     private let memory: MemoryReservation
@@ -27,7 +28,8 @@ final class RequestStarter: @unchecked Sendable {
     /// A nil ticket refuses the request.
     private let start: (Request, Queue.Ticket?, RequestStarter) -> Void
     private var queue: Queue
-    private var timer: (task: Scheduled<Void>, isIdle: Bool)?
+    private var idleTimer: Scheduled<Void>?
+    private var isTurnDue: Bool = false
 
     init(
         on loop: any EventLoop, bytesMax: Int, in budget: MemoryBudget, waiting: FHIRMetrics.Count,
@@ -69,20 +71,33 @@ final class RequestStarter: @unchecked Sendable {
         if !queue.isEmpty { scheduleTurn() }
     }
 
-    private func scheduleTurn(isIdle: Bool? = nil, postponements: Int = 0) {
-        let isIdle: Bool = isIdle ?? !queue.isReady
-        guard timer == nil || timer?.isIdle == true && !isIdle else { return }
-        timer?.task.cancel()
-        let due: NIODeadline = .now() + (isIdle ? Self.idlePause : Self.pause)
-        let task: Scheduled<Void> = loop.scheduleTask(deadline: due) { [self] in
-            timer = nil
-            // A late timer has waited for other tasks, and the loop may not have looked at its sockets since.
-            if .now() > due + Self.pause * 4, postponements < Self.postponementsMax {
-                return scheduleTurn(isIdle: false, postponements: postponements + 1)
+    private func scheduleTurn(isIdle: Bool? = nil) {
+        guard !isTurnDue else { return }
+        if isIdle ?? !queue.isReady {
+            guard idleTimer == nil else { return }
+            idleTimer = loop.scheduleTask(in: Self.idlePause) { [self] in
+                idleTimer = nil
+                scheduleTurn(isIdle: false)
             }
-            takeTurn()
+        } else {
+            idleTimer.take()?.cancel()
+            isTurnDue = true
+            awaitOtherTasks(postponements: 0)
         }
-        timer = (task, isIdle)
+    }
+
+    /// A task that runs at once has found no other in the loop's queue.
+    private func awaitOtherTasks(postponements: Int) {
+        let late: NIODeadline = .now() + Self.pause
+        loop.execute { [self] in
+            if .now() > late, postponements < Self.postponementsMax {
+                return awaitOtherTasks(postponements: postponements + 1)
+            }
+            loop.scheduleTask(in: Self.pause) { [self] in
+                isTurnDue = false
+                takeTurn()
+            }
+        }
     }
 
     private func takeTurn() {

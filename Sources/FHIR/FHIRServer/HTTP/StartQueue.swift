@@ -40,6 +40,8 @@ struct StartQueue<Request> {
     private var running: Int = 0
     private var counted: Int = 0
     private var period: UInt64 = 0
+    /// The previous period had a caller without a queue, beside one with a queue.
+    private var wasShared: Bool = false
     /// Of the waiting requests.
     private(set) var bytes: Int = 0
 
@@ -77,8 +79,8 @@ struct StartQueue<Request> {
     /// Takes one request of each waiting caller in rotation. The loop should look at its sockets between turns, which
     /// are short while a caller without a queue is active.
     mutating func turn(now: UInt64) -> [Step] {
-        let length: Int = callers.count > order.count ? Self.lightMax : Self.quietMax
         advance(to: now)
+        let length: Int = wasShared || callers.count > order.count ? Self.lightMax : Self.quietMax
         var (steps, passed): ([Step], Int) = ([], 0)
         while steps.count < length, passed < order.count, let name = order.popFirst() {
             guard let first = callers[name]?.waiting.first else { continue }
@@ -113,6 +115,7 @@ struct StartQueue<Request> {
 
     private mutating func advance(to now: UInt64) {
         guard now / Self.period != period else { return }
+        wasShared = !isEmpty && callers.count > order.count
         (period, counted) = (now / Self.period, 0)
         callers = callers.filter { $1.bytes > 0 }
         for name in order { callers[name]?.counted = 0 }
