@@ -27,9 +27,9 @@ import Testing
         for (index, body) in [Command.Body.operation(put("a", "1")), .expunge(key: bytes("a"))]
             .enumerated()
         {
-            _ = try shard.store.applySome([entry(UInt64(index + 1), body)], capturing: false) {
-                announcedAt.append(shard.store.appliedIndex)
-            }
+            _ = try shard.store.applySome(
+                [entry(UInt64(index + 1), body)], capturing: false,
+                willErase: { announcedAt.append(shard.store.appliedIndex) })
         }
         #expect(announcedAt == [LogIndex(1)] && shard.store.appliedIndex == LogIndex(2))
     }
