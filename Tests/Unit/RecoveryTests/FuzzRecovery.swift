@@ -57,7 +57,7 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
     case 3:
         if let rule = try? Exclusions.Rule(parsing: text) {
             return (rule.from ?? rule.to).map {
-                Exclusions([rule]).excludes(actor: rule.actor, at: $0)
+                Exclusions([rule.widened]).excludes(actor: rule.actor, at: $0)
             } == true
         }
         let parts = bytes.split(separator: 0, maxSplits: 1, omittingEmptySubsequences: false)

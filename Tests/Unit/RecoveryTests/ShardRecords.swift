@@ -20,6 +20,9 @@ struct ShardRecords: RecoveryRecords, RecoveryWrites {
     /// A revert or replay of these keys reports success, and writes nothing.
     var dropped: Set<Bytes> = []
 
+    /// The mark of a resource that `revert` writes.
+    var mark: Authorship.Kind = .revert
+
     init(_ shard: Shard) { self.shard = shard }
 
     func liveRecord(_ key: Bytes) throws -> Record? { try shard.store.makeReader().record(key) }
@@ -57,6 +60,8 @@ struct ShardRecords: RecoveryRecords, RecoveryWrites {
     {
         guard let base else { throw SpineError(code: .refused, message: "not a FHIR base") }
         var response = Spine_V1_RevertResponse()
+        // It finds no referrers and no duplicates.
+        guard !request.checkOnly else { return response }
         do {
             var steps: [Reversion] = []
             let rows: [(row: Bytes, expected: Int64)] =
@@ -74,7 +79,7 @@ struct ShardRecords: RecoveryRecords, RecoveryWrites {
             response.written = true
             guard var step = steps.first else { return response }
             for other in steps.dropFirst() { step.add(other) }
-            response.written = try await base.writing(as: Self.reverter) {
+            response.written = try await base.writing(as: Authorship(author: "team", mark)) {
                 try await $0.passingHolds.revert(step) == .written
             }
             return response

@@ -23,6 +23,7 @@ struct AttackModel {
         var patient: String?
         /// Of a merged Patient.
         var survivor: String?
+        var born: String?
     }
 
     enum Edit: Equatable {
@@ -30,6 +31,7 @@ struct AttackModel {
         case replace(String)
         /// nil undoes a merge.
         case link(String?)
+        case born(String)
         case delete, expunge
         case set(Content?)
     }
@@ -81,6 +83,7 @@ struct AttackModel {
         case .append(let note): records[name, default: blank].notes.append(note)
         case .replace(let note): records[name, default: blank].notes = [note]
         case .link(let survivor): records[name, default: blank].survivor = survivor
+        case .born(let date): records[name, default: blank].born = date
         case .delete, .expunge: records[name] = nil
         case .set(let content): records[name] = content
         }
@@ -98,7 +101,7 @@ struct AttackModel {
                 }
                 guard let patient = change.name.patient else { continue }
                 switch change.edit {
-                case .append, .replace: break
+                case .append, .replace, .born: break
                 case .link(nil) where !event.isExcluded:
                     found += open.removeValue(forKey: patient) ?? []
                 default: open[patient] = nil

@@ -49,11 +49,15 @@ extension AttackRun {
     private func plan(_ method: RecoveryPlan.Method, _ rules: [Exclusions.Rule]) async throws
         -> InProcessRecovery
     {
+        let release: [UTCTime] = model.events.filter { $0.actor == "registry" }.map(\.time)
+        var narrow = Exclusions.Rule(actor: "registry", from: release.first, to: release.last)
+        narrow.element = "Patient.birthDate"
         let recovery = try await InProcessRecovery(
-            method, excluding: Exclusions(rules), forecasts: random.below(8) == 0, of: cluster,
+            method, excluding: Exclusions(rules + (release.isEmpty ? [] : [narrow])),
+            forecasts: random.below(8) == 0, of: cluster,
             from: backups, workspace: Workspace { [transcript] in transcript.add($0) })
         let plan: RecoveryPlan = recovery.plan
-        transcript.add("\(method) to \(plan.clean), excluding \(plan.exclusions.map(\.argument))")
+        transcript.add("\(method) to \(plan.clean), excluding \(plan.rules.map(\.argument))")
         for line in plan.damage + plan.warnings { transcript.add("plan: \(line)") }
         try require(plan.account?[.unaccounted] ?? 0 == 0, "the forecast has unaccounted records")
         return recovery
@@ -148,6 +152,7 @@ extension AttackRun {
         try await recovery.run(with: bug)
         let outcome: Outcome = try await compare(recovery, bug: bug).outcome
         if bug == nil { try await checkAdministration(recovery, outcome.account) }
+        tally.add("corrected by element", recovery.corrected)
         tally.add("attackers: \(script.attackers.count)")
         for attacker in script.attackers { tally.add(attacker.isSlow ? "slow" : "fast") }
         return outcome

@@ -173,6 +173,10 @@ final class AttackRun {
                 .shuffled(using: &random).prefix(count).map {
                     change($0, .replace("PAY-US-\(note)"))
                 }
+        case .birthDate, .patientNote:
+            let edit: AttackModel.Edit =
+                action == .birthDate ? .born("1\(number())") : .append(note)
+            return patients.isEmpty ? [] : [change(random.pick(patients), edit)]
         case .setting, .user, .load, .segment, .point, .earlierRecovery: return []
         }
     }
@@ -197,6 +201,7 @@ final class AttackRun {
         let event = AttackModel.Event(
             actor: step.actor, time: UTCTime(microseconds: version.timestamp.microseconds),
             changes: changes, isForged: step.isForged,
+            isExcluded: step.actor == "registry" && step.action == .birthDate,
             commit: (group.name, version.modRevision.rawValue))
         model.events.append(event)
         let edits: [String] = changes.map { change in

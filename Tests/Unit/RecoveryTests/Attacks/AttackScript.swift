@@ -29,6 +29,9 @@ struct AttackScript {
         case patientWrite
         case massDeletion(ofAllergies: Bool, count: Int)
         case massOverwrite(count: Int)
+        /// Changes a Patient's date of birth. The service `registry` has a bad release, which writes wrong ones.
+        case birthDate
+        case patientNote
         case setting, user, load
         case segment, point, earlierRecovery
     }
@@ -47,6 +50,9 @@ struct AttackScript {
         /// It destroys enough records for the timeline to show it.
         var isMassive: Bool
     }
+
+    /// Seeds from this one on have a bad release beside their attackers.
+    static let firstReleaseSeed: UInt64 = 2_001
 
     private static let hour: Int = 3_600_000
     private static let honest: [Action] = [
@@ -72,8 +78,10 @@ struct AttackScript {
     init(seed: UInt64) {
         (self.seed, random) = (seed, SeededGenerator(seed: seed))
         (method, isPartitioned) = (seed % 2 == 0 ? .revert : .restore, seed / 2 % 2 == 1)
-        style = Style.allCases[Int(seed / 4 % 4)]
-        earlier = random.pick([.none, .none] + Earlier.allCases)
+        let hasRelease: Bool = seed >= Self.firstReleaseSeed
+        // A plan that is given any exclusion takes none from the timeline.
+        style = Style.allCases[Int(seed / 4 % (hasRelease ? 3 : 4))]
+        earlier = hasRelease ? .none : random.pick([.none, .none] + Earlier.allCases)
         for _ in 0..<3 {
             addHonest(random.pick(Self.honest + [.merge]), at: random.below(Self.hour))
         }
@@ -98,6 +106,7 @@ struct AttackScript {
         if earlier == .revertDuring {
             addHonest(.earlierRecovery, at: max(time(), 4 * Self.hour))
         }
+        if hasRelease { addRelease() }
         steps.sort { $0.milliseconds < $1.milliseconds }
     }
 
@@ -123,6 +132,21 @@ struct AttackScript {
             addHonest(random.pick(Self.honest), at: start + random.below(Self.hour))
         }
         if earlier != .revertDuring { addHonest(.earlierRecovery, at: start + Self.hour) }
+    }
+
+    /// Its first writes are archived before an attacker can erase them.
+    private mutating func addRelease() {
+        for index in 0..<3 { add(.birthDate, by: "registry", at: 2 * Self.hour + index) }
+        addHonest(.segment, at: 2 * Self.hour + 3)
+        for _ in 0..<6 {
+            let actions: [(Action, String)] = [
+                (.birthDate, "registry"), (.patientNote, random.pick(["registry", "ann"])),
+                (random.pick([.birthDate, .patientNote]), "bob"),
+            ]
+            for (action, actor) in actions {
+                add(action, by: actor, at: 2 * Self.hour + 4 + random.below(3 * Self.hour))
+            }
+        }
     }
 
     private mutating func addAttacker(_ name: String) {

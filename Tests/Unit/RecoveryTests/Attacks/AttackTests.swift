@@ -10,13 +10,13 @@ import RecoveryReconciliation
     private static let chosen: [UInt64] =
         environment["SPINE_ATTACK_SEEDS"]?.split(separator: "-").compactMap { UInt64($0) } ?? []
 
-    /// Together they have every kind of attack and outcome. All but the last four have found faults.
+    /// Together they have every kind of attack and outcome. The first ten have found faults.
     private static let shortSeeds: [UInt64] = [
-        12, 29, 67, 128, 173, 772, 971, 1_115, 1_181, 1_327, 6, 9, 120, 151,
+        12, 29, 67, 128, 173, 772, 971, 1_115, 1_181, 1_327, 6, 9, 120, 151, 2_002, 2_005,
     ]
 
     @Test func theResultEqualsItsModelOrListsTheDifference() async throws {
-        var seeds: [UInt64] = Self.isLarge ? Array(1...2_000) : Self.shortSeeds
+        var seeds: [UInt64] = Self.isLarge ? Array(1...2_400) : Self.shortSeeds
         if let first = Self.chosen.min(), let last = Self.chosen.max() {
             seeds = Array(first...last)
         }
@@ -35,6 +35,7 @@ import RecoveryReconciliation
             "review",
             "doubtful", "later", "hold", "marked", "in a listed load", "write in an undone merge",
             "forged administration listed", "lost administration listed", "complete after remedies",
+            "corrected by element",
         ]
         let kinds: [String] = actions.flatMap { ["honest \($0)", "forged \($0)"] } + others
         #expect(kinds.filter { tally[$0] == 0 } == [])
@@ -76,7 +77,7 @@ import RecoveryReconciliation
         var correct: [UInt64: AttackRun.Outcome] = [:]
         for bug in PlannerBug.allCases {
             var wanted: Int = Self.isLarge ? 10 : 1
-            for seed in bug.firstSeed...1_000 where wanted > 0 {
+            for seed in bug.firstSeed...bug.firstSeed + 1_000 where wanted > 0 {
                 let script = AttackScript(seed: seed)
                 guard bug.mayAffect(script) else { continue }
                 let faulty: AttackRun.Outcome = try await AttackRun.run(script, with: bug).outcome
@@ -92,13 +93,20 @@ import RecoveryReconciliation
 
 extension PlannerBug {
     /// The earlier seeds give it nothing to damage.
-    fileprivate var firstSeed: UInt64 { self == .revertSkipsPartition ? 26 : 1 }
+    fileprivate var firstSeed: UInt64 {
+        switch self {
+        case .revertSkipsPartition: 26
+        case .correctionIsDropped: AttackScript.firstReleaseSeed
+        default: 1
+        }
+    }
 
     fileprivate func mayAffect(_ script: AttackScript) -> Bool {
         switch self {
         case .replayDropsTransaction, .setAsideWriteIsNotListed: script.method == .restore
         case .revertStartsLate, .writeInWrongMergeIsMissed: script.method == .revert
         case .revertSkipsPartition: script.method == .revert && script.isPartitioned
+        case .correctionIsDropped: true
         case .secondActorIsIgnored: script.attackers.count > 1 && script.style != .periods
         }
     }

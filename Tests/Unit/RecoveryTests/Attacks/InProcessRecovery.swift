@@ -19,6 +19,7 @@ enum PlannerBug: CaseIterable {
     case revertSkipsPartition
     case writeInWrongMergeIsMissed
     case secondActorIsIgnored
+    case correctionIsDropped
 }
 
 /// Takes the steps of `RecoveryRun` that read or change records, with a `MemoryCluster` in place of the connections.
@@ -26,6 +27,9 @@ final class InProcessRecovery {
     typealias Name = AttackModel.Name
 
     let plan: RecoveryPlan
+    let preview: ElementPreview?
+    /// The records whose selected elements have been written.
+    private(set) var corrected: Int = 0
     /// After `run`, the recovered one.
     private(set) var cluster: MemoryCluster
     /// The records that the revert or the replay has listed, with the reasons.
@@ -44,6 +48,7 @@ final class InProcessRecovery {
         let planner = ArchivePlanner(
             chain, identities: backups.identities, excluding: exclusions, workspace: workspace)
         var plan: RecoveryPlan = try await planner.plan(method, cluster: "1", repository: "backups")
+        preview = try await planner.preview(&plan, describingIn: nil)
         if forecasts { try await planner.forecast(&plan, on: cluster.reconciled) }
         try plan.requireRunnable()
         (self.plan, self.chain) = (plan, chain)
@@ -55,10 +60,34 @@ final class InProcessRecovery {
             executed.exclusions.removeAll { $0.actor != plan.exclusions[0].actor }
         }
         defer { end = cluster.now }
-        if plan.method == .restore { return try await restore(executed, bug) }
-        chain = try await backups.currentChain()
-        try await revert(executed.revert, bug)
-        chain = try await backups.currentChain()
+        if plan.method == .restore {
+            try await restore(executed, bug)
+        } else {
+            chain = try await backups.currentChain()
+            if plan.steps.contains(.revert) { try await revert(executed.revert, bug) }
+        }
+        if bug != .correctionIsDropped { corrected = try await correct()?.corrected ?? 0 }
+        if plan.method == .revert { chain = try await backups.currentChain() }
+    }
+
+    /// nil if the plan selects no element.
+    func correct() async throws -> ElementUndo.Result? {
+        guard plan.steps.contains(.correct) else { return nil }
+        let later = try await LaterReader(identities: backups.identities, workspace: workspace)
+            .transactions(after: plan.clean, in: chain)
+        let done: ElementUndo.Result = try await ElementUndo(
+            plan, among: later, workspace: workspace
+        )
+        .apply(
+            reading: cluster.reconciled,
+            clients: try cluster.clients(
+                of: cluster.state.shards.keys + [cluster.base], dropping: [],
+                mark: plan.method == .revert ? .revert : .direct))
+        try done.listed.forEach { listed[Name($1, in: $0)] = listed[Name($1, in: $0)] ?? $2 }
+        try await done.marks.forEachBatch(in: cluster.base) {
+            try await cluster.database.placeHolds($0)
+        }
+        return done
     }
 
     private func revert(_ operation: RevertOperation, _ bug: PlannerBug?) async throws {

@@ -27,6 +27,10 @@ extension MemoryCluster {
                     Self.resource(content, name), type: name.type, id: name.resourceID, method: .put
                 ))
         }
+        try await commit(writes, by: actor)
+    }
+
+    func commit(_ writes: WriteSet, by actor: String) async throws {
         let rules = SubscriptionRules(countMax: 0, countPerCallerMax: 0) { _, _ in }
         let isWritten: Bool = try await database.writing(as: Authorship(author: actor, .direct)) {
             try await $0.commit(writes, base: "urn:test", subscriptions: rules).succeeded
@@ -52,6 +56,7 @@ extension MemoryCluster {
                 }
                 text = json["extension"]?.array?.first?["valueString"]?.string ?? ""
                 content.patient = id(json["patient"])
+                content.born = json["birthDate"]?.string
                 content.survivor = id(json["link"]?.array?.first?["other"])
             }
             content.notes = text.split(separator: " ").map(String.init)
@@ -68,6 +73,7 @@ extension MemoryCluster {
             "url": "urn:test:notes", "valueString": .string(content.notes.joined(separator: " ")),
         ]
         var tree = JSONObject(["resourceType": .string(name.type), "extension": .array([notes])])
+        tree["birthDate"] = content.born.map(JSONValue.string)
         if let patient = content.patient {
             tree["patient"] = ["reference": .string("Patient/\(patient)")]
         }

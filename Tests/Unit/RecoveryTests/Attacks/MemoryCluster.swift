@@ -82,7 +82,9 @@ final class MemoryCluster: CoordinatedCluster {
         return state
     }
 
-    func clients(of keyspaces: [KeyspaceID], dropping dropped: Set<Bytes>) throws -> [KeyspaceID:
+    func clients(
+        of keyspaces: [KeyspaceID], dropping dropped: Set<Bytes>, mark: Authorship.Kind = .revert
+    ) throws -> [KeyspaceID:
         any RecoveryRecords]
     {
         var clients: [KeyspaceID: any RecoveryRecords] = [:]
@@ -90,6 +92,7 @@ final class MemoryCluster: CoordinatedCluster {
             // A keyspace without a shard of its own gets no call that needs one.
             var client = ShardRecords(try state.shards[id] ?? Shard())
             (client.base, client.dropped) = (id.isFHIR ? database : nil, dropped)
+            client.mark = mark
             client.names = state.shards.keys.map(\.whole.name)
             clients[id] = client
         }
