@@ -11,7 +11,7 @@ from Keyspaces.fhir_bases_test import expect, search, served
 from Keyspaces.fhir_rules_test import UNIQUE, numbered
 from lib import auth, demographics, fhir, services
 from lib.backups import endpoints, wait_archived
-from lib.sample import PDS
+from lib.sample import PDS, SCOPES
 from lib.secured import write_secret
 from Recovery.attacks_test import ACTIVE, person
 from Recovery.runbook_test import bash, forget_steps, make_keys, runbook
@@ -33,6 +33,8 @@ class Scene:
         for name in ("registry", "clerk"):
             self.users.add(name, "records")
         self.root = self.users.ctl("root")
+        self.root.ok("role", "create", SCOPES["pds"], *endpoints(cluster))
+        self.root.ok("user", "grant-role", "root", SCOPES["pds"], *endpoints(cluster))
         self.signer = self.root.json("backup", "enable", *endpoints(cluster), "--repository", self.repository, "--recipient", site.recipient,
                                      "--archive-interval", "1s")["signer"]
         self.planning, self.running = [], []
@@ -104,6 +106,7 @@ def test_swapped_dates_of_birth_are_undone_and_all_else_stays(site, method, base
     else:
         follow_runbook(scene, start, end)
     assert scene.run().splitlines()[-1] == "recovered, but 1 record may still be wrong"
+    scene.root.ok("user", "grant-role", "root", SCOPES["pds"], *endpoints(scene.users.cluster))
     server, pds = scene.server("root"), services.Client(scene.users.cluster.nodes, scene.users.token("root"))
     with check("the plan shows the changes by element, and only its page and its lists quote records"):
         page = (scene.directory / "plan.html").read_text()
