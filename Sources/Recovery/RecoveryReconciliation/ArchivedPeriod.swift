@@ -54,7 +54,10 @@ struct ArchivedPeriod {
         _ problems: [(sequence: UInt64, problem: BackupProblem)]
     ) throws {
         func route(_ chain: Chain) throws -> [(span: Chain.Span, chain: Chain)] {
-            var spans: [Chain.Span] = try chain.route(from: scope.clean, to: nil)
+            // An earlier point is from before the cluster's restore.
+            let first: Chain.Span? = chain.spans.first { $0.start == scope.backupsBegin }
+            var spans: [Chain.Span] = try chain.route(
+                from: first?.point.covered ?? scope.clean, to: nil)
             while spans.count > 1, spans[1].start <= scope.clean, spans[0].end < scope.clean {
                 spans.removeFirst()
             }

@@ -7,9 +7,28 @@ import RecoveryRestore
 /// A restored cluster's backups begin after its restore, but their first point has the history that it brought back or
 /// replayed. No moment of that history can be restored. A revert needs only each record's versions, and so can undo it.
 extension Chain {
-    /// The first span, if it is a restored cluster's and begins at or after the time.
+    /// The first span with records, if it is a restored cluster's and begins at or after the time. Backups that were
+    /// enabled before the restore have an empty point first.
     package func restoredSpan(after time: UTCTime) async throws -> Span? {
-        guard let first = spans.first, time <= first.start else { return nil }
+        let spans: [Span] = spans
+        // A restored keyspace's revisions resume at the time, in microseconds.
+        func resumesLater(_ part: Part) -> Bool {
+            part.replicas == nil
+                && part.revisions.upperBound >= max(1 << 48, Int64(clamping: time.microseconds))
+        }
+        let index: Int? = spans.firstIndex {
+            $0.point.parts.contains { $0.revisions.upperBound > 1 }
+        }
+        guard let index else {
+            guard entries.last?.parts.contains(where: resumesLater) == true else { return nil }
+            throw BackupProblem(
+                .unreachable,
+                "\(time) precedes this cluster's restore, whose history no recovery point has yet; run `spinectl backup now`, and repeat this command when the point is complete"
+            )
+        }
+        let first: Span = spans[index]
+        guard time <= first.start, index == 0 || first.point.parts.contains(where: resumesLater)
+        else { return nil }
         let isRestored: Bool = try await manifest(of: first.point).keyspaces.contains {
             $0.created == nil && $0.point?.skippedRevisions.gaps.isEmpty == false
         }
