@@ -25,7 +25,8 @@ enum DamagedText {
             if end - start > lengths[name] ?? 0 {
                 (found[name], lengths[name]) = (value, end - start)
             }
-            at = end
+            // A string that has lost its end takes the quote of the next name.
+            at = end - 1
         }
         return found
     }

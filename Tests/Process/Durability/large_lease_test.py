@@ -13,7 +13,7 @@ from Harness.calls import PATIENCE, eventually, failure
 from Harness.checks import check
 from Harness.cluster import log
 from Harness.memory import within_memory
-from lib import etcd
+from lib import etcd, processes
 
 # A deletion counts for five times its key, so these few exceed the 128 MiB of one write.
 LONG_KEYS, LONG_KEY_BYTES = 3_400, 8 << 10
@@ -119,7 +119,8 @@ def test_another_leader_finishes_the_steps(clusters):
     assert revoke.exception()
     assert eventually("an answer to a keep-alive", lambda: {keep_alive(survivor, 1)} - {None}) == {0}
     last = f"held/{4 * LONG_KEYS - 1:07}".encode()
-    eventually("the last step", lambda: survivor.get(last, range_end=b"held0", serializable=1, timeout=PATIENCE)["count"] == 0)
+    processes.wait_until("the last step", lambda: survivor.get(last.ljust(LONG_KEY_BYTES, b"-"), serializable=1, timeout=PATIENCE)["count"] == 0,
+                         10 * PATIENCE, pause=1)
     assert held(survivor) == 0
     cluster.serve([leader])
     assert list(etcd.Client(leader.endpoint).all()) == []

@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 from Clients.limits_test import metric
-from FHIR.index_size_test import SECONDS, ids, serving
+from FHIR.index_size_test import SECONDS, ids, serving, store
 from Harness.checks import check
 from Harness.cluster import BASES, LONG_BASES, log
 from Harness.memory import within_memory
@@ -75,25 +75,23 @@ def test_too_many_terms_are_refused(clusters, base, tmp_path):
 
 @pytest.mark.full
 def test_a_stored_patient_that_no_entry_holds_costs_others_nothing(clusters):
-    """The key-value API stores it without a check, as earlier releases did."""
+    """SearchParameters that come later take it beyond 24 MiB of terms."""
     cluster = clusters.serving(nodes=1)
     server, node, other = serving(cluster, "fhir"), cluster.nodes[0], people.patient()
-    given = [" ".join(f"q{number}z{word}" for word in range(64)) for number in range(2_400)]
-    huge = {"resourceType": "Patient", "id": "huge", "name": [{"given": given}]}
     assert server.put(f"Patient/{other['id']}", other).status == 201
-    for name in range(12):
-        assert server.put(f"SearchParameter/s{name}", {
-            "resourceType": "SearchParameter", "id": f"s{name}", "url": f"urn:example:s{name}", "name": "Names", "status": "active",
-            "description": "Names", "code": f"s{name}", "base": ["Patient"], "type": "string", "expression": "Patient.name"}).status == 201
+    huge = {"resourceType": "Patient", "id": "huge", "name": [{"given": [f"q{number}z" + "x" * 250 for number in range(5_000)]}]}
+    revision = json.loads(server.put("Patient/huge", huge).body)["meta"]["versionId"]
+    store(server, [{"resourceType": "SearchParameter", "id": f"s{name}", "url": f"urn:example:s{name}", "name": "Names", "status": "active",
+                    "description": "Names", "code": f"s{name}", "base": ["Patient"], "type": "string", "expression": "Patient.name.given"}
+                   for name in range(20)])
     reindexing.wait_complete(server, SECONDS)
-    revision = cluster.client(keyspace="fhir").put(b"Patient/huge", json.dumps(huge).encode(), SECONDS)["header"]["revision"]
     processes.wait_until("its outline", lambda: "cannot be indexed whole" in log(node), SECONDS, pause=1)
     with check("doctor names it"):
         said = " ".join(cluster.run("doctor").stdout.split())
         assert f"the Patient at revision {revision} of fhir is too large" in said
         assert "Patient/huge" in cluster.ok(*re.search("`spinectl (watch .*?)`", said)[1].split())[:100]
     with check("only the searches that it may match read it"):
-        assert ids(server.get("Patient?given=q2399z63&_elements=id")) == ["huge"]
+        assert ids(server.get("Patient?given=q4999z&_elements=id")) == ["huge"]
         assert resources_read(server, "Patient?given=nobody", []) == resources_read(server, "Patient?identifier=nobody", []) == 0
         assert_brief_reads(node, other)
 

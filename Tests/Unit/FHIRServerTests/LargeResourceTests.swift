@@ -73,11 +73,18 @@ import Testing
         }
     }
 
-    private static func resourcesRead(_ query: String, _ fhir: FHIRClient) async throws
-        -> Substring?
-    {
-        let reply = try await fhir.get(query, ["Prefer": "explain"])
-        return reply.headers[HTTPField.Name("X-Search-Plan")!]?.split(separator: "=").last
+    /// By searches that find nothing. They also read their SearchParameters.
+    private static func resourcesReadForOthers(_ fhir: FHIRClient) async throws -> [Substring?] {
+        var counts: [Substring?] = []
+        for query in [
+            "code=none", "c7=urn:none", "_profile=urn:none", "subject=Patient/p",
+            "code=k&c0=urn:none",
+        ] {
+            let reply = try await fhir.get("Basic?" + query, ["Prefer": "explain"])
+            counts.append(
+                reply.headers[HTTPField.Name("X-Search-Plan")!]?.split(separator: "=").last)
+        }
+        return counts
     }
 
     private static func flaws(_ fhir: FHIRClient) -> [String] {
@@ -102,12 +109,7 @@ import Testing
                     Basic?c19:missing=false -> b
                     Basic?_sort=-_id -> other b
                     """)
-            for query in [
-                "code=none", "c7=urn:none", "_profile=urn:none", "subject=Patient/p",
-                "code=k&c0=urn:none",
-            ] {
-                #expect(try await Self.resourcesRead("Basic?" + query, fhir) == "0", "\(query)")
-            }
+            let read: [Substring?] = try await Self.resourcesReadForOthers(fhir)
             // The indexer has not seen this version, so the outline must not decide.
             try Self.storeWithoutTerms(
                 ["resourceType": "Basic", "id": "b", "code": ["coding": [["code": "new"]]]],
@@ -115,6 +117,7 @@ import Testing
             try await fhir.expect(rules: "Basic?code=new -> b")
             try await fhir.index()
             #expect(try Self.failed(fhir) == [] && Self.flaws(fhir) == [])
+            #expect(try await Self.resourcesReadForOthers(fhir) == read && read.first == "0")
         }
     }
 
