@@ -104,12 +104,13 @@ package final class MemoryBudget: Sendable {
                 state.entries[id]
                 ?? Entry(use: reservation.use, lastProgress: now, evict: reservation.evict)
             let growth = bytes - entry.bytes
-            let isLarge: Bool = reservation.isOfRequest && bytes > limitBytes / 256
+            let yields: Bool = reservation.canWait && bytes > limitBytes / 256
+            let isLarge: Bool = yields && reservation.isOfRequest
             if growth > 0 {
                 // Nothing that the others hold within their shares may keep the largest from finishing.
                 let hasShare: Bool =
                     isLarge && state.largeRequests.values.contains { $0 > entry.bytes }
-                let room: Int = limitBytes - (hasShare ? limitBytes / 8 : 0)
+                let room: Int = limitBytes - (hasShare || yields && !isLarge ? limitBytes / 8 : 0)
                 let missing = growth - (room - state.usedBytes)
                 let victims: [ObjectIdentifier]? =
                     if entry.isEvicted
@@ -118,7 +119,7 @@ package final class MemoryBudget: Sendable {
                         nil
                     } else if missing > 0 {
                         Self.victims(
-                            in: state, toFree: missing, for: id, of: isLarge ? .max : bytes,
+                            in: state, toFree: missing, for: id, of: yields ? .max : bytes,
                             now: now)
                     } else {
                         []

@@ -12,20 +12,23 @@ package final class MemoryReservation: Sendable {
     let evict: (@Sendable () -> Void)?
     /// It belongs to a `RequestAccount`.
     let isOfRequest: Bool
+    let canWait: Bool
     private let reservedBytes = Atomic(0)
 
     /// - Parameter evict: called on any thread when the budget takes the bytes back. The owner must
     ///   then free all of them, unless `isEvicted` has become false. Nil: never evicted.
+    /// - Parameter canWait: if it is large, it evicts only stalled clients, and leaves an eighth of the budget free.
     package init(
-        _ use: MemoryBudget.Use, in budget: MemoryBudget, evict: (@Sendable () -> Void)? = nil
+        _ use: MemoryBudget.Use, in budget: MemoryBudget, canWait: Bool = false,
+        evict: (@Sendable () -> Void)? = nil
     ) {
         self.budget = budget
         self.use = use
-        (self.evict, isOfRequest) = (evict, false)
+        (self.evict, isOfRequest, self.canWait) = (evict, false, canWait)
     }
 
     init(ofRequestIn budget: MemoryBudget) {
-        (self.budget, use, evict, isOfRequest) = (budget, .processing, nil, true)
+        (self.budget, use, evict, isOfRequest, canWait) = (budget, .processing, nil, true, true)
     }
 
     deinit {

@@ -64,6 +64,16 @@ import Testing
         #expect(!large.isEvicted && large.resize(to: 10 * Self.unit))
     }
 
+    @Test func aDownloadEvictsOnlyStalledClientsAndLeavesAnEighthFree() throws {
+        let reading = try #require(hold("reading", 8, .sending))
+        let download = MemoryReservation(.sending, in: budget, canWait: true) {}
+        #expect(!download.resize(to: 3 * Self.unit) && !download.resize(to: Self.unit))
+        #expect(evicted.isEmpty)
+        wait(2000)
+        #expect(download.resize(to: 3 * Self.unit) && evicted == ["reading"])
+        withExtendedLifetime(reading) {}
+    }
+
     @Test func nothingIsEvictedForAReservationThatCannotFit() {
         let held = hold("stalled", 4)
         wait(200)

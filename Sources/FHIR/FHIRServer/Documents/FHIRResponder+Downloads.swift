@@ -55,10 +55,12 @@ extension FHIRResponder {
             headers[.contentLength] = String(text.count)
             return ServerResponse(status: status, headers: headers)
         }
-        let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
-        guard reservation.resize(to: text.memoryBytes) else {
-            throw FHIRFailure(.overload, in: memory)
-        }
+        let reservation = MemoryReservation(.sending, in: memory, canWait: true) { client.abort() }
+        do throws(RecordServiceError) {
+            try await MemoryCharge(to: RequestAccount(in: memory)).retrying {
+                reservation.resize(to: text.memoryBytes) ? nil : .overload
+            }
+        } catch { throw FHIRFailure(error) }
         let db: Database = service.db
         let start: Bytes = try await text.begin(db)
         if text.isSmall {
