@@ -45,7 +45,8 @@ package protocol ViewMemory: AnyObject {
 
 extension SearchView {
     /// A view that parses no more than this is not charged for the trees.
-    private static let unchargedBytes: Int = 16 << 10
+    package static let unchargedBytes: Int = 16 << 10
+    package static let bytesPerValue: Int = 64
 
     func parse(_ record: Record, at position: VersionPosition, form: Resource.Form = .tree) throws
         -> Resource?
@@ -54,9 +55,11 @@ extension SearchView {
         parsedBytes += record.value.count
         var charge: Resource.Charge?
         if parsedBytes > Self.unchargedBytes {
-            // The text, its strings, and about 64 bytes for each value.
+            // The text, its strings, and its values.
             charge = try memory?.hold(
-                record.value.withUnsafeBytes { 2 * $0.count + 64 * $0.valueMarkCount })
+                record.value.withUnsafeBytes {
+                    2 * $0.count + Self.bytesPerValue * $0.valueMarkCount
+                })
         }
         guard let parsed else {
             return try Resource(checking: record, position: position, form: form, charge: charge)

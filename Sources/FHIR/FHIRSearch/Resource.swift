@@ -24,7 +24,7 @@ package final class Resource: Sendable {
     package let key: ResourceKey
     /// The text of `tree`; nil if the record was parsed at once.
     package let index: CompactJSON?
-    private let charge: Charge?
+    package let charge: Charge?
     private let parsed = AtomicLazyReference<FHIRNode>()
 
     /// nil if the key names no resource, or the value is not JSON of that type and id. Key-value clients and earlier

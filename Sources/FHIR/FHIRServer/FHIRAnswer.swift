@@ -1,8 +1,10 @@
 import FHIRCore
 import FHIRDatabase
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
+import ResourceLimits
 
 /// What an interaction gives, whether it goes out by HTTP or as an entry of a bundle.
 struct FHIRAnswer: Sendable, HoldsRecords {
@@ -22,6 +24,8 @@ struct FHIRAnswer: Sendable, HoldsRecords {
     var findings: Findings = []
     /// Stored bytes that were read for it, for `batchReadBytesMax`.
     var bytesRead = 0
+    /// Of the parsed resources that `body` shares.
+    private var charges: [Resource.Charge] = []
     /// Further response headers. One that is not valid in HTTP is not sent.
     var headers: [String: String] = [:]
     /// For a `body` that is not a resource. It is then always written as JSON.
@@ -32,6 +36,27 @@ struct FHIRAnswer: Sendable, HoldsRecords {
     init(status: Int, body: JSONValue? = nil) {
         self.status = status
         self.body = body
+    }
+
+    /// For a resource that goes into `body`, where its tree outlives it.
+    mutating func count(_ resource: Resource) {
+        bytesRead += resource.record.value.count
+        if let charge = resource.charge { charges.append(charge) }
+    }
+
+    /// Leaves the memory of the counted resources to the request.
+    func keepCharges() {
+        guard !charges.isEmpty, let request = MemoryCharge.current else { return }
+        for case let charge as MemoryCharge in charges { charge.move(to: request) }
+    }
+}
+
+extension MemoryCharge {
+    /// Charges the request for the values of records that it parses outside a view. It has paid for their text.
+    static func take(treesOf records: [Record]) async throws(FHIRFailure) {
+        guard records.reduce(0, { $0 + $1.value.count }) > SearchView.unchargedBytes else { return }
+        let values: Int = records.reduce(0) { $0 + $1.value.withUnsafeBytes(\.valueMarkCount) }
+        try await current?.take(SearchView.bytesPerValue * values)
     }
 }
 

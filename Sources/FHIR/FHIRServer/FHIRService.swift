@@ -75,6 +75,7 @@ struct FHIRService: Sendable {
         try access.authorize(request)
         let ignored = try request.ignoredParameters()
         var answer = try await dispatch(request)
+        answer.keepCharges()
         answer.warning = answer.warning ?? ignored.warning
         if let dropped = request.provenance?.warning {
             answer.warning = answer.warning.map { "\($0). \(dropped)" } ?? dropped

@@ -44,7 +44,7 @@ extension FHIRService {
             var answer = FHIRAnswer(status: 200)
             var entries: [JSONValue] = []
             for resource in contents.resources {
-                answer.bytesRead += resource.record.value.count
+                answer.count(resource)
                 answer.documents += NamedDocument.all(of: resource.record)
                 entries.append([
                     "fullUrl": .string("\(base)/\(resource.key.type)/\(resource.key.id)"),

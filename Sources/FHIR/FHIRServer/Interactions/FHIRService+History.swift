@@ -6,6 +6,7 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import ResourceLimits
 
 extension FHIRService {
     /// FHIR R4 "RESTful API", history of an instance, a type or the system: newest first, deletions included.
@@ -21,6 +22,7 @@ extension FHIRService {
         var answer = FHIRAnswer(status: 200)
         if page.hasWithheld { answer.warning = HoldScreen.notice }
         var entries: [JSONValue] = []
+        try await MemoryCharge.take(treesOf: page.versions.compactMap(\.content))
         let stored: [StoredResource?] = try page.versions.map { version throws(FHIRFailure) in
             guard let record = version.content else { return nil }
             return try StoredResource(record)

@@ -5,6 +5,7 @@ import FHIRSearch
 import Primitives
 import RecordModel
 import RecordStore
+import ResourceLimits
 
 extension FHIRService {
     /// FHIR R4 "RESTful API", read and vread.
@@ -17,14 +18,14 @@ extension FHIRService {
             }
         return try await EventLoopExecutor.leave(
             unless: record.byteCount <= EventLoopExecutor.briefBytesMax
-        ) { () throws(FHIRFailure) in
-            try content(record.disclose(), request)
+        ) { () async throws(FHIRFailure) in
+            try await content(record.disclose(), request)
         }
     }
 
     private func content(
         _ record: Record, _ request: FHIRRequest
-    ) throws(FHIRFailure) -> FHIRAnswer {
+    ) async throws(FHIRFailure) -> FHIRAnswer {
         var answer = FHIRAnswer(status: 200)
         answer.version = record.modRevision
         answer.lastModified = record.timestamp
@@ -48,6 +49,7 @@ extension FHIRService {
             guard !shape.isCountOnly else {
                 throw FHIRFailure(400, .value, "_summary=count applies only to a search")
             }
+            try await MemoryCharge.take(treesOf: [record])
             answer.body = shape.apply(to: try KeptResource.rendered(record))
             answer.documents = NamedDocument.all(of: record)
         }

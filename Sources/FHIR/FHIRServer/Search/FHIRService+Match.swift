@@ -47,7 +47,7 @@ extension FHIRService {
             }
             var entries: [JSONValue] = []
             for candidate in found.first {
-                answer.bytesRead += candidate.patient.record.value.count
+                answer.count(candidate.patient)
                 entries.append(Self.entry(candidate, base: base))
             }
             if view.hasWithheld {

@@ -42,7 +42,7 @@ extension SearchsetPage {
         var entries: [JSONValue] = []
         for (resources, mode) in [(matches, "match"), (added.included, "include")] {
             for resource in resources {
-                answer.bytesRead += resource.record.value.count
+                answer.count(resource)
                 entries.append([
                     "fullUrl": .string(
                         "\(asked.base)/\(resource.key.type)/\(resource.key.id)"),
