@@ -340,7 +340,8 @@ final class RecordComparison {
         // A replay has set the honest version aside, so its changes must have been made again.
         return task.scope.method == .revert
             ? subject.forged.isReviewed(from: old, to: new)
-            : subject.forged.hasRest(of: ResourceLeaves(subject.history.expected), in: new)
+            : subject.forged.hasChanges(
+                from: old, to: ResourceLeaves(subject.history.expected), in: new)
     }
 
     private func judge(_ subject: Subject, _ live: KeyHistory) throws {

@@ -76,10 +76,13 @@ struct ForgedValues {
         }
     }
 
-    /// Whether `leaves` differs from `other` only where that is damaged.
-    func hasRest(of other: ResourceLeaves, in leaves: ResourceLeaves) -> Bool {
-        other.changes(to: leaves).allSatisfy { path in
-            forged[path].map { Set(other[path]).subtracting($0).isSubset(of: leaves[path]) } == true
+    /// Whether `leaves` has the honest ones among the changes from `old` to `intended`.
+    func hasChanges(
+        from old: ResourceLeaves, to intended: ResourceLeaves, in leaves: ResourceLeaves
+    ) -> Bool {
+        old.changes(to: intended).allSatisfy { path in
+            forged[path].map { Set(intended[path]).subtracting($0).isSubset(of: leaves[path]) }
+                ?? (intended[path] == leaves[path])
         }
     }
 }

@@ -159,7 +159,9 @@ def test_unique_values_return_unless_another_resource_has_them(site, base):
     scene.root.ok(*scene.plan(f"registry@{start}../Patient"))
     assert scene.run().splitlines()[-1] == "recovered, but 2 records may still be wrong"
     server = scene.server("root")
-    assert [search(server, f"Patient?identifier=urn:n|{number}") for number in "abcyz"] == [["a"], ["b"], ["d"], ["c"], []]
-    assert expect(409, server.put("Patient/e", numbered("e", "a")))
+    found = [expect(200, server.get(f"Patient?identifier=urn:n|{number}")).get("entry", []) for number in "abcyz"]
+    assert [[each["resource"]["id"] for each in page if each["search"]["mode"] == "match"] for page in found] == [["a"], ["b"], ["d"], ["c"], []]
+    assert "has left a wrong change" in str(found[3])
+    expect(409, server.put("Patient/e", numbered("e", "a")))
     notes = {row["key"]: row["note"] for row in scene.rows("differences.csv") if row["kind"] == "review"}
     assert "unique value" in notes["Patient/c"] and "refers to Patient/extra" in notes["Basic/note"]
