@@ -155,6 +155,13 @@ package struct StoreRecordService: RecordService {
         linearizable: Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
+        try await read(linearizable: linearizable, discard: {}, body)
+    }
+
+    private func read<Value: Sendable>(
+        linearizable: Bool, discard: () -> Void,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value {
         let memory = ReadMemory(store.limits.memory)
         while true {
             let (source, origin) = try prepareRead(on: nil)
@@ -165,13 +172,18 @@ package struct StoreRecordService: RecordService {
                 return memory.fits(bytes) ? .some(value) : .none
             }
             if let value = try finish(result, memory) { return value }
+            discard()
             try await memory.awaitRoom()
         }
     }
 
     package func readBriefly(
-        linearizable: Bool, on loop: any EventLoop, _ body: @escaping BriefRead
+        linearizable: Bool, on loop: (any EventLoop)?, discard: @Sendable () -> Void,
+        _ body: @escaping BriefRead
     ) async throws(RecordServiceError) -> (any Error)? {
+        guard let loop else {
+            return try await read(linearizable: linearizable, discard: discard, body)
+        }
         let memory = ReadMemory(store.limits.memory)
         while true {
             let (source, origin) = try prepareRead(on: loop)
@@ -187,6 +199,7 @@ package struct StoreRecordService: RecordService {
                 }
             }
             if let failure = try finish(result, memory) { return failure }
+            discard()
             try await memory.awaitRoom()
         }
     }

@@ -53,7 +53,10 @@ package struct Partition: Sendable {
         _ body: @escaping @Sendable (RecordReader) throws -> (Value, bytes: Int)
     ) async throws(FHIRFailure) -> Value {
         let slot = ResultSlot<Value>()
-        try await read(linearizable: linearizable, whileClosed: whileClosed, on: nil) { reader in
+        try await read(
+            linearizable: linearizable, whileClosed: whileClosed, on: nil,
+            discard: { slot.value = nil }
+        ) { reader in
             let (value, bytes) = try body(reader)
             slot.value = value
             return bytes
@@ -66,6 +69,7 @@ package struct Partition: Sendable {
     /// - Parameter loop: as for `RecordService.readBriefly`.
     func read(
         linearizable: Bool, whileClosed: Bool = false, on loop: (any EventLoop)?,
+        discard: @Sendable () -> Void = {},
         _ body: @escaping @Sendable (RecordReader) throws -> Int
     ) async throws(FHIRFailure) {
         if let index = db.witnessedIndex { return try await read(since: index, body) }
@@ -83,16 +87,12 @@ package struct Partition: Sendable {
         }
         let failure: (any Error)?
         do {
-            if let loop {
-                failure = try await records.readBriefly(
-                    linearizable: linearizable, on: loop, attempt)
-            } else {
-                failure = try await records.read(linearizable: linearizable, attempt)
-            }
+            failure = try await records.readBriefly(
+                linearizable: linearizable, on: loop, discard: discard, attempt)
         } catch {
             // Only a linearizable read waits for a lock.
             guard case .refused(.locked) = error, !linearizable else { throw FHIRFailure(error) }
-            return try await read(linearizable: true, on: nil, body)
+            return try await read(linearizable: true, on: nil, discard: discard, body)
         }
         if let failure { throw FHIRFailure(wrapping: failure) }
     }

@@ -20,6 +20,8 @@ struct ViewOptions: Sendable {
     /// It first runs as if no review of a merge were waiting, and again if it meets a marked record or patient. That
     /// suits a view whose resources all come from its own reads and searches.
     var isOptimistic = false
+    /// Its result keeps resources for long, so even its first one may be refused memory if it is large.
+    var keepsResources = false
     /// An earlier state in which to read the registry's base.
     var registryState: ChangePoint?
 }
@@ -50,6 +52,7 @@ struct ViewRunner: Sendable {
     private final class Rounds: ViewMemory, @unchecked Sendable {
         let db: Database
         let body: Body
+        let discard: @Sendable () -> Void
         var options: ViewOptions
         var snapshot: PartitionSnapshot
         var known = PartitionReads.Known()
@@ -72,16 +75,19 @@ struct ViewRunner: Sendable {
 
         init(
             _ db: Database, _ options: ViewOptions, _ snapshot: PartitionSnapshot,
-            _ body: @escaping Body
+            _ body: @escaping Body, _ discard: @escaping @Sendable () -> Void
         ) {
+            self.discard = discard
             (self.db, self.options, self.snapshot, self.body) = (db, options, snapshot, body)
         }
 
         func hold(_ bytes: Int) throws -> (any AnyObject & Sendable)? {
             guard let account else { return nil }
             let charge = MemoryCharge(to: account)
-            guard let refusal = charge.resize(to: bytes, force: account.bytes <= unrefusedBytes)
-            else { return charge }
+            let held: Int = account.bytes + (options.keepsResources ? bytes : 0)
+            guard let refusal = charge.resize(to: bytes, force: held <= unrefusedBytes) else {
+                return charge
+            }
             let refused = FHIRFailure(refusal, in: account.budget)
             // The run fails even if its body goes on without the resource.
             failure = refused
@@ -168,7 +174,9 @@ struct ViewRunner: Sendable {
         _ options: ViewOptions, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> (value: Value, snapshot: PartitionSnapshot) {
         let slot = ResultSlot<Value>()
-        let snapshot: PartitionSnapshot = try await runUntilComplete(options) { view in
+        let snapshot: PartitionSnapshot = try await runUntilComplete(
+            options, discard: { slot.value = nil }
+        ) { view in
             slot.value = nil
             let value: Value = try body(view)
             slot.value = value
@@ -180,8 +188,10 @@ struct ViewRunner: Sendable {
     /// For a body that keeps its own result. That of its last run counts.
     ///
     /// - Parameter body: returns the bytes that its result holds.
+    /// - Parameter discard: frees that result while it waits for memory.
     func runUntilComplete(
-        _ options: ViewOptions, _ body: @escaping @Sendable (SearchView) throws -> Int
+        _ options: ViewOptions, discard: @escaping @Sendable () -> Void = {},
+        _ body: @escaping @Sendable (SearchView) throws -> Int
     ) async throws(FHIRFailure) -> PartitionSnapshot {
         let rounds: Rounds
         if own == nil, options.isLinearizable, start.moments == nil, start.revisions.isEmpty {
@@ -192,12 +202,12 @@ struct ViewRunner: Sendable {
                         $0.newestChange != PartitionReading.conflict
                     } : read.isConsistent
             } _: { snapshot -> (Rounds, PartitionSnapshot) in
-                let rounds = Rounds(db, options, snapshot, body)
+                let rounds = Rounds(db, options, snapshot, body, discard)
                 try await run(rounds)
                 return (rounds, rounds.snapshot)
             }.value
         } else {
-            rounds = Rounds(db, options, start, body)
+            rounds = Rounds(db, options, start, body, discard)
             try await run(rounds)
         }
         if let failure = rounds.failure { throw failure }
@@ -276,7 +286,7 @@ struct ViewRunner: Sendable {
     private func run(
         _ rounds: Rounds, in own: Partition, linearizable: Bool, on loop: (any EventLoop)?
     ) async throws(FHIRFailure) {
-        try await own.read(linearizable: linearizable, on: loop) {
+        try await own.read(linearizable: linearizable, on: loop, discard: rounds.discard) {
             [number = own.number, caches = own.caches] in try rounds.run(on: $0, of: number, caches)
         }
     }

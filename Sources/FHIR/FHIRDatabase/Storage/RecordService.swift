@@ -60,7 +60,13 @@ package protocol RecordService: Sendable {
     /// block. If it needs the disk or exceeds a budget of rows and bytes, its reads fail, its result is discarded, and it
     /// runs again as for `read`. It must therefore not remember anything that it concludes from a failed read.
     /// Cancelling the task does not stop it.
-    func readBriefly(linearizable: Bool, on loop: any EventLoop, _ body: @escaping BriefRead)
+    ///
+    /// - Parameter loop: nil for a body that starts on a read thread, and can be cancelled.
+    /// - Parameter discard: frees the body's result, which has to wait for memory.
+    func readBriefly(
+        linearizable: Bool, on loop: (any EventLoop)?, discard: @Sendable () -> Void,
+        _ body: @escaping BriefRead
+    )
         async throws(RecordServiceError) -> (any Error)?
 
     var status: RecordServiceStatus { get }
@@ -79,7 +85,8 @@ package typealias BriefRead =
 
 extension RecordService {
     package func readBriefly(
-        linearizable: Bool, on loop: any EventLoop, _ body: @escaping BriefRead
+        linearizable: Bool, on loop: (any EventLoop)?, discard: @Sendable () -> Void,
+        _ body: @escaping BriefRead
     )
         async throws(RecordServiceError) -> (any Error)?
     {

@@ -49,12 +49,14 @@ final class ClientCall: @unchecked Sendable {
     /// What has been charged for the message that is not complete yet.
     var arrivingBytes: Int = 0
     private let budget: MemoryBudget?
+    /// Takes over the memory of a unary call's response.
+    private let keeper: MemoryCharge?
     /// It is set once, before the first message is passed on.
     private var charge: MemoryCharge?
 
     init(
         path: String, message: ByteBuffer, metadata: RPCMetadata, timeout: Duration?, sink: Sink,
-        settings: RPCClientSettings
+        settings: RPCClientSettings, keeper: MemoryCharge? = nil
     ) {
         self.path = path
         self.message = message
@@ -62,7 +64,7 @@ final class ClientCall: @unchecked Sendable {
         self.sink = sink
         deadline = timeout.map { .now() + $0.timeAmount }
         reader = MessageReader(bytesMax: settings.responseBytesMax)
-        budget = settings.memory
+        (budget, self.keeper) = (settings.memory, keeper)
     }
 
     /// Charges the message that is arriving, unless that has been done.
@@ -71,7 +73,9 @@ final class ClientCall: @unchecked Sendable {
     func chargeArriving(_ bytes: Int) -> RPCStatus? {
         guard let budget, arrivingBytes == 0 else { return nil }
         if case .unary = sink, bytes < MemoryReservation.unitBytes { return nil }
-        if charge == nil { charge = MemoryCharge(to: RequestAccount(in: budget)) }
+        if charge == nil {
+            charge = MemoryCharge(to: keeper?.account ?? RequestAccount(in: budget))
+        }
         if bytes <= Self.unrefusedBytes {
             charge?.force(bytes)
         } else if charge?.add(bytes) != nil {
@@ -89,6 +93,7 @@ final class ClientCall: @unchecked Sendable {
         guard phase != .finished else { return }
         phase = .finished
         reader.drop()
+        if status.code == .ok, let keeper { charge?.move(to: keeper) }
         if case .stream = sink { charge?.force(-arrivingBytes) } else { charge?.release() }
         let error = RPCClientError(status: status, wasSent: wasSent)
         switch sink {

@@ -1,6 +1,7 @@
 import Primitives
 import Logging
 import NIOCore
+import ResourceLimits
 import TransportSecurity
 
 /// Why a call failed, and whether its outcome is known.
@@ -71,13 +72,14 @@ package final class RPCClient: Sendable {
     ///
     /// - Parameter timeout: sent as `grpc-timeout` and kept here: after it the call ends with
     ///   DEADLINE_EXCEEDED, whatever the server does.
+    /// - Parameter keeper: of the request that makes the call. The response is charged to it, and stays so.
     package func unary(
         _ path: String, _ message: ByteBuffer, metadata: RPCMetadata = [:],
-        timeout: Duration? = nil
+        timeout: Duration? = nil, keeper: MemoryCharge? = nil
     ) async throws(RPCClientError) -> ByteBuffer {
         let call = ClientCall(
             path: path, message: message, metadata: metadata, timeout: timeout,
-            sink: .unary { _ in }, settings: settings)
+            sink: .unary { _ in }, settings: settings, keeper: keeper)
         let core = core
         let result = await withTaskCancellationHandler {
             await withCheckedContinuation {

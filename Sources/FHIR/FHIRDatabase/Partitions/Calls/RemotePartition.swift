@@ -43,10 +43,15 @@ package struct RemotePartition {
         }
         switch outcome {
         case .unserved(let failures):
-            let isOverload: Bool = failures.contains {
-                $0.status.code == .resourceExhausted || $0.status.isDroppedResponse
+            if let dropped = failures.first(where: \.status.isDroppedResponse) {
+                if let own = values?.account, own.takeRefusal() == .limit {
+                    throw FHIRFailure(.limit, in: own.budget)
+                }
+                throw FHIRFailure(RecordServiceError.noMemory(reason: dropped.status.message))
             }
-            guard isOverload else { return nil }
+            guard failures.contains(where: { $0.status.code == .resourceExhausted }) else {
+                return nil
+            }
             throw .unavailable(partition: number, of: base, RecordServiceError.overloadReason)
         case .failed(let error):
             throw FHIRFailure(
@@ -54,8 +59,7 @@ package struct RemotePartition {
         case .served(let bytes):
             // The reply of a write is the only record of its outcome.
             if Call.kind.mayRepeat, bytes.count > MemoryCharge.unrefusedBytes {
-                // The connection has reserved these bytes until now.
-                MemoryCharge.current?.force(bytes.count)
+                // The connection has charged the bytes themselves.
                 try await MemoryCharge.current?.take(3 * bytes.count)
             }
             var reply = ByteReader(bytes)
@@ -143,7 +147,7 @@ extension RemotePartition {
             let reply = try await member.unary(
                 MethodPath.FHIRForwarding.partition,
                 Spine_V1_ForwardedRequestPart.with { $0.body = Data(bytes) }.encodedPart,
-                metadata: metadata)
+                metadata: metadata, keeper: MemoryCharge.current)
             return Array(Spine_V1_ForwardedResponsePart(part: reply)?.body ?? Data())
         }
     }
