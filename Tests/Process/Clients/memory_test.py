@@ -17,12 +17,13 @@ import grpc
 import pytest
 from Clients.limits_test import connect, metric, request
 from Clients.support import resident_bytes
-from lib import etcd, processes
+from FHIR.subscriptions_test import Receiver
+from lib import etcd, processes, records
 from lib.cluster import HOST
 
 MIB, SECONDS = 1 << 20, 400
 LETTER = base64.b64encode(random.Random(1).randbytes(450_000)).decode()
-Size = collections.namedtuple("Size", "memory clients letters")
+Size = collections.namedtuple("Size", "memory clients letters keyspaces")
 
 
 @contextlib.contextmanager
@@ -47,18 +48,18 @@ def capped(node, limit):
             group.rmdir()
 
 
-def put(node, path, **members):
+def put(node, path, base="fhir", **members):
     kind, name = path.split("/")
-    status, body = request(node.fhir_port, "PUT", f"/fhir/{path}", json.dumps({"resourceType": kind, "id": name, **members}))
+    status, body = request(node.fhir_port, "PUT", f"/{base}/{path}", json.dumps({"resourceType": kind, "id": name, **members}))
     assert status in (200, 201), body[:500]
 
 
-def put_letter(node, name, data=LETTER):
-    put(node, f"DocumentReference/{name}", status="current", content=[{"attachment": {"contentType": "application/pdf", "data": data}}])
+def put_letter(node, name, data=LETTER, base="fhir"):
+    put(node, f"DocumentReference/{name}", base, status="current", content=[{"attachment": {"contentType": "application/pdf", "data": data}}])
 
 
 @pytest.fixture(scope="module", params=[
-    pytest.param(Size(512 * MIB, 32, 20), id="short"), pytest.param(Size(2048 * MIB, 120, 60), id="full", marks=pytest.mark.full)])
+    pytest.param(Size(512 * MIB, 32, 20, 1), id="short"), pytest.param(Size(2048 * MIB, 120, 60, 4), id="full", marks=pytest.mark.full)])
 def size(request):
     return request.param
 
@@ -137,19 +138,155 @@ def test_large_pages(node, size, path):
     assert "whole" in flood(node, size, lambda: outcome(node, "GET", f"/fhir/{path}"))
 
 
-def test_ranges_without_a_limit(node, size):
-    def send():
-        with contextlib.closing(etcd.Client(node.endpoint)) as client:
-            try:
-                return len(client.get(b"r/", SECONDS, range_end=b"r0")["kvs"])
-            except grpc.RpcError as error:
-                return error.code()
+@pytest.mark.full
+@pytest.mark.parametrize("path", ["Media/long", "Media?_id=long", "Media/long/_history"])
+def test_reads_of_one_large_record(node, size, path):
+    put(node, "Media/long", status="completed", content={"contentType": "image/png", "data": LETTER * 12})
+    assert "whole" in flood(node, size, lambda: outcome(node, "GET", f"/fhir/{path}"))
 
+
+def fill(node, prefix, count, keyspace=None):
+    """Returns the first revision."""
+    with contextlib.closing(etcd.Client(node.endpoint, keyspace)) as client:
+        return min(client.put(prefix + b"%d" % number, LETTER.encode(), SECONDS)["header"]["revision"] for number in range(count))
+
+
+def calling(node, call, keyspace=None):
+    def send():
+        with contextlib.closing(records.Client(node.endpoint, keyspace)) as client:
+            try:
+                return call(client)
+            except grpc.RpcError as error:
+                if error.code() not in (grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.UNAVAILABLE):
+                    raise
+                return "refused"
+    return send
+
+
+def through_gateway(node, path, body, field, lines=1):
+    """How often the field occurs in the response's first lines."""
+    with contextlib.closing(http.client.HTTPConnection(HOST, node.client_port, SECONDS)) as connection:
+        try:
+            connection.request("POST", path, json.dumps(body, default=lambda key: base64.b64encode(key).decode()),
+                               {"Content-Type": "application/json"})
+            response = connection.getresponse()
+            text = b"".join(response.readline() for _ in range(lines))
+        except (http.client.IncompleteRead, ConnectionError):
+            return "refused"
+    if text.endswith((b"]}}\n", b'"}')) and b'"error"' not in text:
+        return text.count(field)
+    # The budget may also end a response that has begun.
+    assert response.status == 200 or (response.status in (429, 503) and re.search(b"overloaded|too many requests", text)), text[-500:]
+    return "refused"
+
+
+def read_all(client):
+    return len(client.get(b"r/", SECONDS, range_end=b"r0")["kvs"])
+
+
+def test_ranges_without_a_limit(node, size):
+    fill(node, b"r/", size.letters)
+    assert flood(node, size, calling(node, read_all)) - {"refused"} == {size.letters}
+
+
+@pytest.mark.full
+def test_ranges_in_json(node, size):
+    fill(node, b"j/", size.letters // 2)
+    counts = flood(node, size, lambda: through_gateway(node, "/v3/kv/range", {"key": b"j/", "range_end": b"j0"}, b'"value"'))
+    assert counts - {"refused"} == {size.letters // 2}
+
+
+@pytest.mark.full
+def test_ranges_in_writes(node, size):
+    fill(node, b"r/", size.letters)
+    steps = [{"request_put": {"key": b"t"}}, {"request_range": {"key": b"r/", "range_end": b"r0"}}]
+    send = calling(node, lambda client: len(client.txn(success=steps, timeout=SECONDS)["responses"][1]["response_range"]["kvs"]))
+    assert flood(node, size, send) - {"refused"} == {size.letters}
+
+
+@pytest.mark.parametrize("api", ["json", *(pytest.param(api, marks=pytest.mark.full) for api in ("watch", "feed"))])
+def test_followers_of_large_changes(node, size, api):
+    count, keys = size.letters // 2, {"key": b"w/", "range_end": b"w0"}
+    first = fill(node, b"w/", count)
     with contextlib.closing(etcd.Client(node.endpoint)) as client:
-        for number in range(size.letters):
-            client.put(b"r/%d" % number, LETTER.encode(), SECONDS)
-    refusals = {grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.UNAVAILABLE}
-    assert flood(node, size, send) - refusals == {size.letters}
+        deleted = client.delete(b"w/", SECONDS, range_end=b"w0")["header"]["revision"]
+    create = {"create_request": {**keys, "start_revision": deleted, "prev_kv": True}}
+
+    def watch(client):
+        return next(len(response["events"]) for response in client.stream("Watch", iter([create])) if response["events"])
+
+    def feed(client):
+        seen = 0
+        for response in client.feed(from_revision=first, **keys):
+            if (seen := seen + len(response["changes"])) == 2 * count:
+                return count
+        return seen
+
+    send = {"json": lambda: through_gateway(node, "/v3/watch", create, b'"prev_kv"', lines=2),
+            "watch": calling(node, watch), "feed": calling(node, feed)}[api]
+    assert flood(node, size, send) - {"refused"} <= {count}
+    assert send() == count
+
+
+def test_the_largest_deletes(clusters, size):
+    """Every replica applies them, in several keyspaces at once, and cannot refuse."""
+    cluster = clusters.serving(nodes=1 if size.keyspaces == 1 else 3, flags=["--memory-bytes", size.memory])
+    first, names, count = cluster.nodes[0], [f"k{number}" for number in range(size.keyspaces)], 220
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(len(names)) as pool:
+        for member in cluster.nodes:
+            stack.enter_context(capped(member, size.memory))
+        for name in names:
+            cluster.ok("keyspace", "create", name, "--replicas", len(cluster.nodes))
+        list(pool.map(lambda name: fill(first, b"d/", count, name), names))
+        watches = [cluster.client(member, name).stream("Watch", iter([{"create_request": {"key": b"d/0"}}]))
+                   for member in cluster.nodes for name in names]
+        assert all(next(watch)["created"] for watch in watches)
+        for delete in [cluster.client(first, name).begin("DeleteRange", {"key": b"d/", "range_end": b"d0"}, SECONDS) for name in names]:
+            # On a busy machine, the member may stop waiting for the result.
+            assert delete.exception() or delete.result()["deleted"] == count
+        assert [len(next(watch)["events"]) for watch in watches] == [1] * len(watches)
+        peaks = [resident_bytes(member, "VmHWM") for member in cluster.nodes]
+    print(f"peaks {[peak // MIB for peak in peaks]} MiB")
+    assert max(peaks) <= size.memory
+
+
+@pytest.mark.full
+def test_replies_of_other_members(clusters, size):
+    cluster = clusters.serving(nodes=1, flags=["--memory-bytes", size.memory])
+    holder = cluster.nodes[0]
+    cluster.ok("keyspace", "create", "far", "--replicas", 1)
+    cluster.ok("keyspace", "create", "fhir-far", "--replicas", 1, "--partitions", 4)
+    front = cluster.add_storage("z1")
+    cluster.wait_serving([front])
+    put(holder, "Patient/ada")
+    fill(holder, b"r/", size.letters, "far")
+    for number in range(size.letters):
+        put_letter(holder, f"l{number}", base="fhir-far")
+    with capped(front, size.memory), capped(holder, size.memory):
+        assert flood(front, size, calling(front, read_all, "far")) - {"refused"} == {size.letters}
+        assert "whole" in flood(front, size, lambda: outcome(front, "GET", "/fhir-far/DocumentReference?_count=100"))
+        assert resident_bytes(holder, "VmHWM") <= size.memory
+
+
+@pytest.mark.full
+def test_subscribers_that_are_slow_to_take_a_large_record(clusters, size):
+    receiver = Receiver()
+    receiver.responding.clear()
+    node = clusters.serving(nodes=1, flags=["--memory-bytes", size.memory, "--fhir-subscription-hosts", receiver.address]).nodes[0]
+    with capped(node, size.memory):
+        for number in range(size.clients):
+            put(node, f"Subscription/s{number}", status="requested", reason="test", criteria="DocumentReference?status=current",
+                channel={"type": "rest-hook", "endpoint": f"{receiver.url}/{number}", "payload": "application/fhir+json"})
+        put_letter(node, "long", LETTER * 12)
+        processes.wait_until("a refusal of memory", lambda: metric(node, "spine_request_memory_refusals_total") > 0
+                             or len(receiver.requests) >= size.clients, SECONDS)
+        put(node, "Patient/ada")
+        receiver.responding.set()
+        processes.wait_until("every notification", lambda: len({path for _, path, *_ in list(receiver.requests)}) == size.clients, SECONDS)
+        peak = resident_bytes(node, "VmHWM")
+    receiver.shutdown()
+    print(f"peak {peak // MIB} MiB")
+    assert peak <= size.memory
 
 
 @pytest.mark.full

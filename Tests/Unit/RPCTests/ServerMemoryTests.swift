@@ -27,6 +27,47 @@ import Testing
         test.server.settings.memory.statistics.bytes[use] ?? 0
     }
 
+    @Test func aMessageThatDoesNotFitIsNotEncoded() async throws {
+        let method = RPCMethod.serverStreaming { _, _, writer in
+            writer.write(about: 900_000) {
+                Issue.record("it was encoded")
+                return ByteBuffer()
+            }
+        }
+        try await TestServer.with([Self.large: method], settings: settings(budget: 512 << 10)) {
+            test in
+            let error = await #expect(throws: RPCClientError.self) {
+                try await test.withClient { try await $0.unary(Self.large, ByteBuffer()) }
+            }
+            #expect(error?.status.isDroppedResponse == true)
+        }
+    }
+
+    @Test func aMemberIsChargedForTheResponsesThatItReceives() async throws {
+        let budget = MemoryBudget(limitBytes: 4 << 20)
+        var own = RPCClientSettings()
+        own.memory = budget
+        try await TestServer.with(Self.methods) { test in
+            try await test.withClient(settings: own) { client in
+                var unread = client.serverStreaming(Self.large, ByteBuffer()).makeAsyncIterator()
+                try await waitUntil { budget.statistics.bytes[.processing] ?? 0 > 800_000 }
+                #expect(try await unread.next()?.readableBytes == 900_000)
+                #expect(try await client.unary(Self.large, ByteBuffer()).readableBytes == 900_000)
+                #expect(budget.statistics.bytes.isEmpty)
+
+                let others = MemoryReservation(.processing, in: budget)
+                others.forceResize(to: 4 << 20)
+                let error = await #expect(throws: RPCClientError.self) {
+                    try await client.unary(Self.large, ByteBuffer())
+                }
+                #expect(error?.status.isDroppedResponse == true && error?.wasSent == true)
+                let small = ByteBuffer(repeating: 2, count: 100_000)
+                #expect(try await client.unary(TestMethods.echo, small) == small)
+                others.forceResize(to: 0)
+            }
+        }
+    }
+
     @Test func wholeMessagesWithoutEndStreamCountTowardsTheConnectionLimit() async throws {
         var settings = RPCServerSettings()
         settings.partialRequestBytesMax = 100_000

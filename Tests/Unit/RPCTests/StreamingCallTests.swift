@@ -267,20 +267,24 @@ import Testing
     }
 
     /// How a connection ends whose client has asked for 2 MiB and reads nothing.
-    private static func end(with settings: RPCServerSettings) async throws -> HTTP2ErrorCode? {
+    ///
+    /// - Parameter modestBytes: of the response that another such client has asked for. It keeps its connection.
+    private static func end(with settings: RPCServerSettings, modestBytes: Int) async throws
+        -> HTTP2ErrorCode?
+    {
         var settings = settings
         // How often the server looks; that its client lives is not in question.
         settings.keepaliveInterval = .milliseconds(20)
         settings.keepaliveTimeout = .seconds(3600)
         var methods = TestMethods.all
-        for bytes in [100 << 10, 2 << 20] {
+        for bytes in [modestBytes, 2 << 20] {
             methods["/t.T/M\(bytes)"] = .unary { _, _, reply in
                 reply.succeed(ByteBuffer(repeating: 1, count: bytes))
             }
         }
         return try await TestServer.with(methods, settings: settings) { test in
             let modest = try await RawHTTP2Client.connect(to: test)
-            modest.send(1, headers: RawHTTP2Client.headers("/t.T/M\(100 << 10)"))
+            modest.send(1, headers: RawHTTP2Client.headers("/t.T/M\(modestBytes)"))
             modest.send(1, data: RawHTTP2Client.framed(""), endStream: true)
             let greedy = try await RawHTTP2Client.connect(to: test)
             greedy.send(1, headers: RawHTTP2Client.headers("/t.T/M\(2 << 20)"))
@@ -301,10 +305,41 @@ import Testing
 
     @Test func aClientThatHasStoppedReadingLosesItsConnection() async throws {
         var settings = RPCServerSettings()
-        settings.connectionOutboundBytesHigh = 1 << 20
         settings.outboundStallTimeout = .milliseconds(50)
-        let code = try await Self.end(with: settings)
+        let code = try await Self.end(with: settings, modestBytes: 100)
         #expect(code == .enhanceYourCalm)
+    }
+
+    @Test(.timeLimit(.minutes(2)), arguments: [false, true])
+    func anUnreadCallEndsAndAnIdleOneBesideItGoesOn(streams: Bool) async throws {
+        var settings = RPCServerSettings()
+        (settings.keepaliveInterval, settings.keepaliveTimeout) = (
+            .milliseconds(20), .seconds(3600)
+        )
+        settings.outboundStallTimeout = .milliseconds(50)
+        let (idle, large) = (Signal<RPCStreamWriter>(), ByteBuffer(repeating: 1, count: 100_000))
+        let methods: [String: RPCMethod] = [
+            "/t.T/Idle": .serverStreaming { _, _, writer in idle.send(writer) },
+            "/t.T/Large": streams
+                ? .serverStreaming { _, _, writer in writer.write(large) }
+                : .unary { _, _, reply in reply.succeed(large) },
+        ]
+        try await TestServer.with(methods, settings: settings) { test in
+            let raw = try await RawHTTP2Client.connect(to: test, windowBytes: 1_000)
+            for (streamID, path) in [(1, "/t.T/Idle"), (3, "/t.T/Large")] {
+                raw.send(streamID, headers: RawHTTP2Client.headers(path))
+                raw.send(streamID, data: RawHTTP2Client.framed(""), endStream: true)
+            }
+            let unread = await raw.answer(on: 3)
+            #expect(unread.status == "14" && unread.bytes.count == 1_000)
+            #expect(test.server.unreadBytes == 0)
+            let writer: RPCStreamWriter = await idle.value
+            writer.write(buffer("news"))
+            writer.finish()
+            let kept = await raw.answer(on: 1)
+            #expect(kept.status == "0" && kept.bytes == RawHTTP2Client.framed("news"))
+            await raw.close()
+        }
     }
 
     /// Long before that, where the server as a whole holds too much.
@@ -312,7 +347,7 @@ import Testing
         var settings = RPCServerSettings()
         settings.outboundBytesMax = 1 << 20
         settings.outboundPauseMax = .milliseconds(50)
-        let code = try await Self.end(with: settings)
+        let code = try await Self.end(with: settings, modestBytes: 100 << 10)
         #expect(code == .enhanceYourCalm)
     }
 

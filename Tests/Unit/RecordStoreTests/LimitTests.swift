@@ -2,6 +2,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StorageEngine
+import Synchronization
 import Testing
 
 /// Bounds of memory: what does not fit is refused whole, and alike everywhere.
@@ -176,6 +177,29 @@ import Testing
                 try shard.result(.deleteRange(request)) == .deleteRange(deleted: 10, previous: []))
         }
         #expect(try shard.range(RangeRequest(range: .everything)).count == 0)
+    }
+
+    @Test func aLargeCommandIsAnnouncedAndLeavesItsEventsOnDisk() throws {
+        let shard = try Shard()
+        func apply(_ operation: Operation) throws -> (isLarge: Bool, changes: ShardChanges) {
+            let calls = Mutex<Int>(0)
+            let next = entry(shard.store.appliedIndex.rawValue + 1, .operation(operation))
+            let changes: ShardChanges = try shard.store.applySome(
+                [next], capturing: true, isLarge: { calls.withLock { $0 += 1 } }
+            ).changes
+            return (calls.withLock { $0 > 0 }, changes)
+        }
+        for number in 0..<17 {
+            let put = try apply(
+                .put(PutRequest(key: key(number), value: Bytes(repeating: 7, count: 1 << 20))))
+            #expect(!put.isLarge && put.changes.events.count == 1)
+        }
+        let reads: [Operation] = [
+            .put(PutRequest(key: bytes("a"), value: [])), .range(RangeRequest(range: .everything)),
+        ]
+        #expect(try apply(.txn(TxnRequest(success: reads))).isLarge)
+        let (isLarge, changes) = try apply(.deleteRange(DeleteRangeRequest(range: .everything)))
+        #expect(isLarge && changes.events.isEmpty && changes.after == shard.store.revision)
     }
 
     /// Few entries can change much: the engine gets them in several batches, each with its own
