@@ -145,6 +145,13 @@ def test_reads_of_one_large_record(node, size, path):
     assert "whole" in flood(node, size, lambda: outcome(node, "GET", f"/fhir/{path}"))
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("path", ["Practitioner?_format=xml", "Practitioner/many?_format=xml", "Practitioner/many/_history"])
+def test_reads_of_a_record_with_many_values(node, size, path):
+    put(node, "Practitioner/many", name=[{"text": "a"}] * 400_000)
+    assert "whole" in flood(node, size, lambda: outcome(node, "GET", f"/fhir/{path}"))
+
+
 def fill(node, prefix, count, keyspace=None):
     """Returns the first revision."""
     with contextlib.closing(etcd.Client(node.endpoint, keyspace)) as client:
