@@ -205,7 +205,6 @@ package struct ChangeReader: Sendable {
         _ body: @escaping @Sendable (ChangeJudge) throws -> Value
     ) async throws(FHIRFailure) -> Value {
         var (replica, options) = (partition, ViewOptions(base: base, isLinearizable: false))
-        options.keepsResources = true
         replica.snapshot = point?.snapshot ?? PartitionSnapshot()
         if let point {
             replica.db = partition.db.passingHolds

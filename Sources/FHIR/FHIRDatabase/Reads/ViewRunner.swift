@@ -20,8 +20,6 @@ struct ViewOptions: Sendable {
     /// It first runs as if no review of a merge were waiting, and again if it meets a marked record or patient. That
     /// suits a view whose resources all come from its own reads and searches.
     var isOptimistic = false
-    /// Its result keeps resources for long, so even its first one may be refused memory if it is large.
-    var keepsResources = false
     /// An earlier state in which to read the registry's base.
     var registryState: ChangePoint?
 }
@@ -59,8 +57,8 @@ struct ViewRunner: Sendable {
         var identities: RegistryReads.Known?
         var parsed: ParsedResources?
         var account: RequestAccount?
-        /// Up to this, the account is not refused a further resource: a view that only looks something up, as for the audit
-        /// log, must not fail because of other requests.
+        /// Up to this, the account is not refused a further resource: a view that only looks something up must not
+        /// fail because of other requests.
         var unrefusedBytes: Int = 0
 
         // Of the last run.
@@ -84,7 +82,8 @@ struct ViewRunner: Sendable {
         func hold(_ bytes: Int) throws -> (any AnyObject & Sendable)? {
             guard let account else { return nil }
             let charge = MemoryCharge(to: account)
-            let held: Int = account.bytes + (options.keepsResources ? bytes : 0)
+            // A write that has been applied must be audited, however large its patient is.
+            let held: Int = account.bytes + (db.access.work == .audit ? 0 : bytes)
             guard let refusal = charge.resize(to: bytes, force: held <= unrefusedBytes) else {
                 return charge
             }
