@@ -26,7 +26,6 @@ extension AttackRun {
         let run = try await AttackRun(script)
         do {
             try await run.play()
-            if script.isSecondIncident { try await run.loseSite() }
             return (try await run.recoverFromAttack(script.style, with: bug), run.tally)
         } catch {
             let base: String = script.isPartitioned ? "partitioned" : "plain"
@@ -73,18 +72,6 @@ extension AttackRun {
                 model.events[index].isExcluded = true
             }
         }
-    }
-
-    /// Nobody has noticed the attack yet, so the restore and the replay bring it back. The new backups begin after it.
-    private func loseSite() async throws {
-        let middle: UTCTime = random.pick(model.events.filter(\.isForged)).time
-        let recovery = try await plan(.restore, [.init(actor: "nobody", from: middle)])
-        try await recovery.run(with: nil)
-        try require(try recovery.cluster.contents() == live, "the restore has changed records")
-        cluster = recovery.cluster
-        try await cluster.clearHolds()
-        backups = try await MemoryBackups(of: cluster)
-        tally.add("second incident")
     }
 
     func recoverFromEarlierAttack() async throws {

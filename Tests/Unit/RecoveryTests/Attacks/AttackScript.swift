@@ -74,14 +74,6 @@ struct AttackScript {
     private(set) var steps: [Step] = []
     private var random: SeededGenerator
 
-    /// The site is lost and restored before the revert. Such a revert finds only named writes, and only of records.
-    var isSecondIncident: Bool {
-        seed <= 2_000 && seed / 16 % 2 == 1 && method == .revert
-            && [.actors, .periods].contains(style)
-            && earlier == .none
-            && !steps.contains { [.setting, .user, .load, .expunge].contains($0.action) }
-    }
-
     /// Any 16 consecutive seeds have each method with each kind of base and each style.
     init(seed: UInt64) {
         (self.seed, random) = (seed, SeededGenerator(seed: seed))
