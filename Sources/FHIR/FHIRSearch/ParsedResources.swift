@@ -43,24 +43,29 @@ package protocol ViewMemory: AnyObject {
     func hold(_ bytes: Int) throws -> (any AnyObject & Sendable)?
 }
 
-extension SearchView {
-    /// A view that parses no more than this is not charged for the trees.
+extension Resource {
+    /// A view or a response that parses no more than this is not charged for the trees.
     package static let unchargedBytes: Int = 16 << 10
-    package static let bytesPerValue: Int = 64
+
+    /// The memory of a record's JSON values, without their strings.
+    package static func valueBytes(of record: Record) -> Int {
+        64 * record.value.withUnsafeBytes(\.valueMarkCount)
+    }
+}
+
+extension SearchView {
+    /// For a record that is about to be parsed: its text, its strings and its values.
+    package func charge(for record: Record) throws -> Resource.Charge? {
+        parsedBytes += record.value.count
+        guard parsedBytes > Resource.unchargedBytes else { return nil }
+        return try memory?.hold(2 * record.value.count + Resource.valueBytes(of: record))
+    }
 
     func parse(_ record: Record, at position: VersionPosition, form: Resource.Form = .tree) throws
         -> Resource?
     {
         checkForReview(record.key)
-        parsedBytes += record.value.count
-        var charge: Resource.Charge?
-        if parsedBytes > Self.unchargedBytes {
-            // The text, its strings, and its values.
-            charge = try memory?.hold(
-                record.value.withUnsafeBytes {
-                    2 * $0.count + Self.bytesPerValue * $0.valueMarkCount
-                })
-        }
+        let charge: Resource.Charge? = try charge(for: record)
         guard let parsed else {
             return try Resource(checking: record, position: position, form: form, charge: charge)
         }

@@ -54,9 +54,8 @@ struct FHIRAnswer: Sendable, HoldsRecords {
 extension MemoryCharge {
     /// Charges the request for the values of records that it parses outside a view. It has paid for their text.
     static func take(treesOf records: [Record]) async throws(FHIRFailure) {
-        guard records.reduce(0, { $0 + $1.value.count }) > SearchView.unchargedBytes else { return }
-        let values: Int = records.reduce(0) { $0 + $1.value.withUnsafeBytes(\.valueMarkCount) }
-        try await current?.take(SearchView.bytesPerValue * values)
+        guard records.reduce(0, { $0 + $1.value.count }) > Resource.unchargedBytes else { return }
+        try await current?.take(records.reduce(0) { $0 + Resource.valueBytes(of: $1) })
     }
 }
 

@@ -276,7 +276,6 @@ def test_replies_of_other_members(clusters, size):
 
 
 @pytest.mark.full
-@pytest.mark.xfail(reason="many Subscriptions of one large record still exceed --memory-bytes")
 def test_subscribers_that_are_slow_to_take_a_large_record(clusters, size):
     receiver = Receiver()
     receiver.responding.clear()

@@ -246,7 +246,9 @@ package struct ChangeReader: Sendable {
             }
             var one = Candidate(
                 key: change.key, position: change.position, timestamp: version.timestamp)
-            if let stored = Resource(version: version), let shown = try judge.selected(stored) {
+            if let stored = try Resource(version: version, in: view),
+                let shown = try judge.selected(stored)
+            {
                 (one.present, one.needsSending) = ((stored, shown), true)
             } else {
                 let older: [RecordVersion] = try ChangeWalk.versions(
@@ -282,8 +284,8 @@ package struct ChangeReader: Sendable {
                 one.remains += try ErasureNote.remains(of: version, in: reader)
                 try judgeRemains(of: &one, judge)
             } else if !isInSpan {
-                one.earlier = Resource(version: version)
-            } else if let stored = Resource(version: version) {
+                one.earlier = try Resource(version: version, in: judge.view)
+            } else if let stored = try Resource(version: version, in: judge.view) {
                 one.seen = try judge.selected(stored)
             }
             guard isInSpan else { return }
@@ -315,7 +317,7 @@ package struct ChangeReader: Sendable {
             guard let version = try reader.history(of: key, limit: 1).first,
                 case let isUnwritten = version.modRevision <= start.revision(of: key),
                 isUnwritten || relinked.doubtful.contains(key),
-                let stored = Resource(version: version)
+                let stored = try Resource(version: version, in: view)
             else { continue }
             var one = Candidate(
                 key: key, position: position, timestamp: HybridTimestamp(microseconds: time),

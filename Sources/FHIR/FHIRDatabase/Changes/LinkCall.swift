@@ -189,7 +189,7 @@ struct LinkCall: PartitionCall {
         guard let key = ResourceKey(change.key) else { return nil }
         let previous: RecordVersion? = try ChangeWalk.versions(before: change, limit: 1, in: view)
             .first
-        let (old, new) = (previous.flatMap(Resource.init(version:)), Resource(version: version))
+        let (old, new) = (previous.flatMap { Resource(version: $0) }, Resource(version: version))
         let both: [Resource] = [old, new].compactMap(\.self)
         link.isErasure = version.isExpunge
         link.meetsGuard = interest.guards.contains { one in
@@ -252,9 +252,14 @@ struct PastIdentityCall: PartitionCall {
 
 extension Resource {
     /// nil for a deletion, and for damaged content.
-    convenience init?(version: RecordVersion) {
+    convenience init?(version: RecordVersion, charge: Charge? = nil) {
         guard let record = version.content, record.matchesChecksum else { return nil }
-        self.init(record, position: version.position)
+        self.init(record, position: version.position, charge: charge)
+    }
+
+    /// The same, with its memory charged to the view's request.
+    convenience init?(version: RecordVersion, in view: SearchView) throws {
+        self.init(version: version, charge: try version.content.flatMap(view.charge(for:)))
     }
 }
 
