@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from lib import backups, documents, fhir, processes, s3
+from lib.s3_proxy import Proxy
 from lib.spinectl import Spinectl
-from Recovery.s3_faults_test import Proxy
 
 from . import stores
 from .recovery import timed

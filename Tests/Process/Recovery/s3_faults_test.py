@@ -1,16 +1,12 @@
 """S3 that throttles, denies or holds objects, against MinIO behind a proxy."""
 
-import http.client
 import itertools
 import json
-import re
 import socket
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from Harness.checks import check
@@ -18,104 +14,17 @@ from Harness.cluster import log
 from lib import documents, fhir, processes, s3
 from lib.backups import endpoints, now, wait_archived
 from lib.cluster import HOST, http_get
+from lib.s3_proxy import ARCHIVED, OTHER_KEY, Proxy
 from lib.spinectl import Spinectl
 from Recovery.support import BUCKET, client, records, versions
 
-# Longer than the retries of a segment, and than the time between two refreshes of credentials.
-OUTAGE_SECONDS = 14
-# The responses of S3 to a GET of such an object.
-ARCHIVED = 403, b"<Error><Code>InvalidObjectState</Code><StorageClass>DEEP_ARCHIVE</StorageClass></Error>"
 CUSTOMER_KEY = 400, (b"<Error><Code>InvalidRequest</Code><Message>The object was stored using a form of Server Side Encryption. "
                      b"The correct parameters must be provided to retrieve the object.</Message></Error>")
-OTHER_KEY = 403, b"<Error><Code>AccessDenied</Code><Message>not authorized to perform: kms:Decrypt</Message></Error>"
-
-
-class Proxy(ThreadingHTTPServer):
-    """Forwards to S3, and serves credentials at /credentials."""
-
-    request_queue_size = 128
-
-    def __init__(self, server):
-        super().__init__((HOST, 0), Forwarder)
-        self.upstream, self.endpoint = server.port, f"http://{HOST}:{self.server_port}"
-        self.writes, self.credentials, self.refreshes = [], [], 0
-        self.trigger, self.until = None, 0
-        # The refusals of objects by their ETags, and the number of writes that are still to get SlowDown.
-        self.unreadable, self.slow_writes = {}, 0
-        # The ids of further versions that are archived, also in listings.
-        self.archived = set()
-        # Every request for the content or the lock of an existing object is denied if its path has one of these.
-        self.denied = set()
-        # A function that each request passes through first. It returns true if the request is to be dropped.
-        self.hold = lambda _: False
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def throttle(self, method):
-        """From the next such request for a pack on, every request gets SlowDown for a while."""
-        self.trigger, self.until = method, 0
-
-    def handle_error(self, request, client_address):
-        # A cancelled request closes its connection.
-        if not isinstance(sys.exception(), ConnectionError):
-            super().handle_error(request, client_address)
-
-    def url(self, prefix):
-        return f"s3://{BUCKET}/{prefix}?endpoint={self.endpoint}"
-
-
-class Forwarder(BaseHTTPRequestHandler):
-    def forward(self):
-        proxy, body = self.server, self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        if self.path == "/credentials":
-            proxy.refreshes += 1
-            return self.respond(200, proxy.credentials.pop()) if proxy.credentials else self.respond(500, b"")
-        if proxy.hold(self):
-            return None
-        if self.command == proxy.trigger and "/packs/" in self.path:
-            proxy.trigger, proxy.until = None, time.monotonic() + OUTAGE_SECONDS
-        if any(each in self.path.partition("?")[0] for each in proxy.denied) and not self.headers["If-None-Match"]:
-            return self.respond(403, OTHER_KEY[1] * (self.command != "HEAD"))
-        if self.command in ("PUT", "POST"):
-            proxy.writes.append((self.command, self.path, self.headers["If-None-Match"]))
-        is_slow = self.command == "PUT" and proxy.slow_writes > 0
-        proxy.slow_writes -= is_slow
-        if is_slow or time.monotonic() < proxy.until:
-            return self.respond(503, b"<Error><Code>SlowDown</Code></Error>")
-        upstream = http.client.HTTPConnection(HOST, proxy.upstream)
-        upstream.request(self.command, self.path, body, dict(self.headers))
-        response = upstream.getresponse()
-        refusal = proxy.unreadable.get(response.getheader("ETag")) if self.command in ("GET", "HEAD") else None
-        if response.getheader("x-amz-version-id") in proxy.archived and "retention" not in self.path:
-            refusal = ARCHIVED
-        if refusal and self.command == "GET":
-            self.respond(*refusal)
-        elif "versions" in self.path.partition("?")[2]:
-            self.respond(response.status, re.sub(rb"<Version>.*?</Version>", self.with_class, response.read()))
-        else:
-            self.respond(response.status, response.read(), response.getheader("Content-Length"), is_archived=refusal == ARCHIVED)
-        return upstream.close()
-
-    def with_class(self, version):
-        is_archived = any(each.encode() in version[0] for each in self.server.archived)
-        return version[0].replace(b">STANDARD<", b">DEEP_ARCHIVE<") if is_archived else version[0]
-
-    def respond(self, status, body, length=None, is_archived=False):
-        self.send_response(status)
-        if is_archived:
-            self.send_header("x-amz-storage-class", "DEEP_ARCHIVE")
-        self.send_header("Content-Length", length or str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = forward
-
-    def log_message(self, *_):
-        pass
 
 
 @pytest.fixture
 def proxy(server):
-    with Proxy(server) as started:
+    with Proxy(server, BUCKET) as started:
         yield started
         started.shutdown()
 

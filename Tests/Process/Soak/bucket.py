@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from lib import s3
-from Recovery.s3_faults_test import Forwarder, Proxy
+from lib.s3_proxy import Forwarder, Proxy
 
 # The response to every request. A silent bucket sends none.
 MOODS = {"silence": None, "SlowDown": (503, b"<Error><Code>SlowDown</Code></Error>"),
