@@ -235,6 +235,7 @@ def test_followers_of_large_changes(node, size, api):
     assert send() == count
 
 
+@pytest.mark.full
 def test_the_largest_deletes(clusters, size):
     """Every replica applies them, in several keyspaces at once, and cannot refuse."""
     cluster = clusters.serving(nodes=1 if size.keyspaces == 1 else 3, flags=["--memory-bytes", size.memory])
