@@ -8,14 +8,15 @@ from contextlib import contextmanager
 import grpc
 import pytest
 from Durability.lease_test import keep_alive
-from Durability.sickdisk import readiness
+from Durability.sickdisk import SickDisks, readiness
 from Harness.calls import PATIENCE, eventually, failure
 from Harness.checks import check
 from Harness.cluster import log
 from Harness.memory import within_memory
-from lib import etcd, processes
+from lib import etcd
 
 # A deletion counts for five times its key, so these few exceed the 128 MiB of one write.
+# Many more would make every lookup slow (docs/formats/storage-engine.md, "Filters and indexes").
 LONG_KEYS, LONG_KEY_BYTES = 3_400, 8 << 10
 HELD = {"key": b"held/", "range_end": b"held0"}
 
@@ -108,19 +109,22 @@ def test_the_largest_single_write(three, lease):
 
 
 @pytest.mark.full
-def test_another_leader_finishes_the_steps(clusters):
-    cluster = clusters.serving()
+def test_another_leader_finishes_the_steps(clusters, folder):
+    disks = SickDisks(folder)
+    cluster = clusters.serving(wrap=disks.wrap)
     leader = cluster.leader()
-    client, survivor = cluster.client(leader), cluster.client(next(node for node in cluster.nodes if node is not leader))
-    attached = attach(client, 1, 4 * LONG_KEYS, LONG_KEY_BYTES)
-    revoke = client.begin("LeaseRevoke", {"ID": 1}, PATIENCE)
-    eventually("the first step", lambda: survivor.get(b"other", serializable=1)["header"]["revision"] > attached, pause=0.01)
-    cluster.kill([leader])
-    assert revoke.exception()
+    first, second = (node for node in cluster.nodes if node is not leader)
+    client, survivor = cluster.client(leader), cluster.client(first)
+    attach(client, 1, LONG_KEYS, LONG_KEY_BYTES)
+    eventually("the keys", lambda: held(survivor, serializable=1) == LONG_KEYS)
+    # Each of the 34 steps waits for a sync, so the leader dies long before the last.
+    with disks.slow_disk(first, 0.5), disks.slow_disk(second, 0.5):
+        revoke = client.begin("LeaseRevoke", {"ID": 1}, PATIENCE)
+        eventually("the first step", lambda: held(survivor, serializable=1) < LONG_KEYS)
+        cluster.kill([leader])
+        assert revoke.exception() and held(survivor, serializable=1) > 0
     assert eventually("an answer to a keep-alive", lambda: {keep_alive(survivor, 1)} - {None}) == {0}
-    last = f"held/{4 * LONG_KEYS - 1:07}".encode()
-    processes.wait_until("the last step", lambda: survivor.get(last.ljust(LONG_KEY_BYTES, b"-"), serializable=1, timeout=PATIENCE)["count"] == 0,
-                         10 * PATIENCE, pause=1)
-    assert held(survivor) == 0
+    eventually("the last step", lambda: held(survivor, serializable=1) == 0, pause=1)
+    assert survivor.call("LeaseLeases", {}, PATIENCE)["leases"] == []
     cluster.serve([leader])
     assert list(etcd.Client(leader.endpoint).all()) == []
