@@ -118,7 +118,9 @@ package enum Reindexing {
         guard let terms = derived.terms, terms.first == Term.damaged,
             let stored = try view.reader.derivedTerms(of: derived.key)
         else { return derived }
-        let both: [Bytes] = Set(terms + stored).sorted { $0.lexicographicallyPrecedes($1) }
+        let isWriters: Bool = !stored.isEmpty && !stored.contains(Term.salvaged)
+        let both: [Bytes] = Set(terms + stored).subtracting(isWriters ? [Term.salvaged] : [])
+            .sorted { $0.lexicographicallyPrecedes($1) }
         let fits: Bool = both.reduce(0) { $0 + $1.count + 2 } <= IndexDefinition.termBytesMax
         return fits ? DerivedTerms(key: derived.key, terms: both) : derived
     }
@@ -173,7 +175,7 @@ extension Record {
         ResourceKey(key).flatMap { Resource.parse(value, as: $0, revision: modRevision) }
     }
 
-    fileprivate var readableResource: JSONObject? {
+    var readableResource: JSONObject? {
         if let resource { return resource }
         guard !matchesChecksum, let name = ResourceKey(key) else { return nil }
         var tree: JSONObject = DamagedText.members(of: value)
@@ -187,7 +189,7 @@ extension IndexDefinition {
     func terms(of record: Record) -> DerivedTerms {
         var derived: DerivedTerms = terms(of: record.readableResource, key: record.key)
         if !record.matchesChecksum, ResourceKey(record.key) != nil {
-            derived.terms?.insert(Term.damaged, at: 0)
+            derived.terms?.insert(contentsOf: [Term.damaged, Term.salvaged], at: 0)
         }
         return derived
     }

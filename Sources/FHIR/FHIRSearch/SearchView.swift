@@ -290,15 +290,25 @@ package final class SearchView {
     /// The resources under a key prefix that the index does not describe at this revision, hidden ones included.
     ///
     /// - Parameter clauses: the caller needs only the resources that have a term in each. Others may be returned too.
-    func unindexed(prefix: Bytes, having clauses: @autoclosure () -> [[TermRange]]) throws -> [Hit]
-    {
+    /// - Parameter isRuledOut: as for `FlawReads.requireNoMiss`.
+    func unindexed(
+        prefix: Bytes, having clauses: @autoclosure () -> [[TermRange]],
+        unless isRuledOut: (JSONObject) -> Bool = { _ in false }
+    ) throws -> [Hit] {
         let hits: [Hit] = try unindexedWithoutOutline(prefix: prefix)
-        return try flaws == nil ? hits : hits + outlined(prefix: prefix, having: clauses())
+        return try flaws == nil
+            ? hits : hits + flawed(prefix: prefix, having: clauses(), unless: isRuledOut)
     }
 
-    /// Call it after `unindexedWithoutOutline`.
-    func outlined(prefix: Bytes, having clauses: [[TermRange]]) throws -> [Hit] {
-        try (outlinedByPrefix[prefix] ?? []).compactMap { key, terms in
+    /// The resources whose outline may match. Call it after `unindexedWithoutOutline`.
+    ///
+    /// - Throws: if a damaged resource may match.
+    func flawed(
+        prefix: Bytes, having clauses: [[TermRange]],
+        unless isRuledOut: (JSONObject) -> Bool = { _ in false }
+    ) throws -> [Hit] {
+        try flaws?.requireNoMiss(under: prefix, having: clauses, in: ownReader, unless: isRuledOut)
+        return try (outlinedByPrefix[prefix] ?? []).compactMap { key, terms in
             try clauses.allSatisfy { $0.contains(where: terms.mayHave) }
                 ? storedResource(key, at: revision, isCandidate: true).map { Hit($0, in: self) }
                 : nil

@@ -25,6 +25,8 @@ enum Term {
 
     /// Every resource whose record fails its checksum has it. No type has the number 0.
     static let damaged: Bytes = [0]
+    /// Beside `damaged`: the entry lacks the terms that the resource's writer derived.
+    static let salvaged: Bytes = [0, 1]
 
     /// The byte after the parameter's ID.
     enum Tag: UInt8 {

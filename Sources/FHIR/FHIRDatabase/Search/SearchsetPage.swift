@@ -74,6 +74,7 @@ package struct SearchsetPage: Sendable, HoldsRecords {
         throws
     {
         self.asked = asked
+        view.flaws?.warnInsteadOfFailing()
         let codes = unknown.isEmpty ? [] : try view.parameterCodes(of: types)
         warning = try IgnoredParameters(unknown, isStrict: asked.isStrict, codes: codes).warning
         ignored = Set(unknown)

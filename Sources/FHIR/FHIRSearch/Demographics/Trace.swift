@@ -83,6 +83,15 @@ package struct Trace: Sendable {
         return score(family: stored, given: first) != nil
     }
 
+    /// Whether the birth date or the names rule out a patient whose other details may be lost.
+    func contradicts(_ details: Demographics) -> Bool {
+        details.birth.map(birth.contains) == false
+            || isFoundByName && !details.names.isEmpty
+                && !details.names.contains {
+                    mayMatch(family: $0.family, given: $0.given.first ?? [])
+                }
+    }
+
     /// The score of the family name and the first given name.
     private func score(family stored: Bytes, given first: Bytes) -> Double? {
         guard isFuzzy else { return mean(family: stored, given: first, by: Self.literalNameScore) }

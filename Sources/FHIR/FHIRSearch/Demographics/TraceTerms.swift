@@ -173,7 +173,12 @@ extension SearchView {
         let criteria = TraceTerms.filters(for: trace).map {
             Criterion(matches: { _ in true }, filters: $0)
         }
-        let stoppedAt = try visit("Patient", criteria, streams: false) { hit in
+        guard var selection = try selection("Patient", criteria) else { return }
+        // Trace terms join a name to the birth date, so a damaged Patient that has lost either has none.
+        selection.unindexed = try unindexed(
+            prefix: Bytes("Patient/".utf8), having: criteria.flatMap(\.clauses)
+        ) { trace.contradicts(Demographics($0)) }
+        let stoppedAt = try visit(selection, streams: false) { hit in
             let patient = try hit.resource(in: self)
             guard NHSNumber.isValid(patient.key.id) else { return true }
             let details = Demographics(patient.tree)

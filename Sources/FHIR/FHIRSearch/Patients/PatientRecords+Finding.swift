@@ -312,11 +312,11 @@ extension PatientRecords {
         return isComplete ? found : nil
     }
 
-    /// True also if the index cannot tell yet.
+    /// True also if the index cannot tell yet, or a damaged resource may be one.
     func mayHaveReferrers(_ key: Bytes) throws -> Bool {
         do {
             return try !forEachReferrer(of: key, anyBase: true) { _ in false }
-        } catch let error as SearchError where error.kind == .indexing {
+        } catch let error as SearchError where [.indexing, .damaged].contains(error.kind) {
             return true
         }
     }
@@ -396,7 +396,7 @@ extension SearchView {
         let all: [Hit] = try unindexedWithoutOutline(prefix: prefix)
         let large: [Hit] =
             try flaws == nil
-            ? [] : outlined(prefix: prefix, having: given ?? clauses(linkingTo: keys))
+            ? [] : flawed(prefix: prefix, having: given ?? clauses(linkingTo: keys))
         guard !all.isEmpty else { return large }
         if unindexedByTarget[prefix] == nil {
             var index: [Bytes: [Hit]] = [:]

@@ -134,6 +134,7 @@ struct SearchCall: PagedCall {
             search = try view.condition(items, on: path)
             if view.isIndexed { reply.guards = search.guards }
         } else {
+            view.flaws?.warnInsteadOfFailing()
             reply.unknown = items
             search = try searcher.parseSearch(target, &reply.unknown, view)
             reply.types = search.types
