@@ -236,6 +236,35 @@ def test_followers_of_large_changes(node, size, api):
 
 
 @pytest.mark.full
+def test_unread_json_watches_refuse_no_other_put(clusters):
+    node = clusters.serving(nodes=1, flags=["--memory-bytes", 512 * MIB]).nodes[0]
+    key, value = (base64.b64encode(each).decode() for each in (b"w", bytes(200_000)))
+
+    def post(path, body):
+        connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection(HOST, node.client_port, SECONDS)))
+        connection.request("POST", path, json.dumps(body))
+        return stack.enter_context(connection.getresponse())
+
+    def watch(count):
+        for _ in range(count):
+            assert b'"created":true' in post("/v3/watch", {"create_request": {"key": key}}).readline()
+
+    def put_value():
+        return post("/v3/kv/put", {"key": key, "value": value}).status
+
+    with contextlib.ExitStack() as stack:
+        # Their messages exceed the share of large requests, but not the budget.
+        watch(28)
+        assert [put_value() for _ in range(40)] == [200] * 40
+        # These exceed the budget, which evicts them once they have stalled for a second.
+        watch(40)
+        for _ in range(40):
+            processes.wait_until("a put", lambda: put_value() == 200, 30, 0.2)
+        assert metric(node, "spine_request_memory_evictions_total") > 0
+    processes.wait_until("an empty budget", lambda: metric(node, "spine_request_memory_bytes") == 0, SECONDS)
+
+
+@pytest.mark.full
 def test_the_largest_deletes(clusters, size):
     """Every replica applies them, in several keyspaces at once, and cannot refuse."""
     cluster = clusters.serving(nodes=1 if size.keyspaces == 1 else 3, flags=["--memory-bytes", size.memory])

@@ -51,7 +51,6 @@ final class ClientCall: @unchecked Sendable {
     private let budget: MemoryBudget?
     /// Takes over the memory of a unary call's response.
     private let keeper: MemoryCharge?
-    /// It is set once, before the first message is passed on.
     private var charge: MemoryCharge?
 
     init(
@@ -73,6 +72,13 @@ final class ClientCall: @unchecked Sendable {
     func chargeArriving(_ bytes: Int) -> RPCStatus? {
         guard let budget, arrivingBytes == 0 else { return nil }
         if case .unary = sink, bytes < MemoryReservation.unitBytes { return nil }
+        if case .stream(let buffer) = sink, buffer.isFull {
+            guard buffer.reserve(heldUp: bytes) else {
+                return RPCStatus(dropping: bytes, in: budget)
+            }
+            arrivingBytes = bytes
+            return nil
+        }
         if charge == nil {
             charge = MemoryCharge(to: keeper?.account ?? RequestAccount(in: budget))
         }
@@ -85,8 +91,8 @@ final class ClientCall: @unchecked Sendable {
         return nil
     }
 
-    /// Releases a message's memory, for which its consumer now accounts. Any thread.
-    func consumed(_ message: ByteBuffer) { charge?.force(-message.readableBytes) }
+    /// Releases the memory of a streamed message, for which its buffer or its handler now accounts.
+    func passedOn() { charge?.release() }
 
     /// Ends the call for its caller, once.
     func finish(_ status: RPCStatus, wasSent: Bool) {
@@ -94,7 +100,7 @@ final class ClientCall: @unchecked Sendable {
         phase = .finished
         reader.drop()
         if status.code == .ok, let keeper { charge?.move(to: keeper) }
-        if case .stream = sink { charge?.force(-arrivingBytes) } else { charge?.release() }
+        charge?.release()
         let error = RPCClientError(status: status, wasSent: wasSent)
         switch sink {
         case .unary(let completion):

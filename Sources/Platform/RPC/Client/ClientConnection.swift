@@ -288,9 +288,10 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
                 call.arrivingBytes = 0
                 switch call.sink {
                 case .stream(let buffer):
+                    call.passedOn()
                     buffer.push(message)
                 case .duplex(let handler):
-                    call.consumed(message)
+                    call.passedOn()
                     handler.received(message: message)
                 case .unary:
                     guard call.response == nil else {

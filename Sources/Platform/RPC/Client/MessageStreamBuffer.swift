@@ -1,8 +1,11 @@
 import NIOCore
+import ResourceLimits
 import Synchronization
 
 /// The messages of a streaming answer that came and have not been consumed: filled on the event
 /// loop, emptied by the one reader. The client's window bounds it.
+///
+/// Its messages wait for a reader who may never come, so a full memory budget can evict them, which ends the stream.
 final class MessageStreamBuffer: Sendable {
     typealias Outcome = Result<ByteBuffer?, RPCClientError>
 
@@ -13,6 +16,16 @@ final class MessageStreamBuffer: Sendable {
         var isFinished = false
         var error: RPCClientError?
         var reader: CheckedContinuation<Outcome, Never>?
+        var reservation: MemoryReservation?
+        /// The size of a message that cannot arrive whole until the reader goes on.
+        var heldUpBytes: Int = 0
+
+        mutating func popFirst() -> ByteBuffer? {
+            guard let message = messages.popFirst() else { return nil }
+            bytes -= message.readableBytes
+            reservation?.forceResize(to: bytes + heldUpBytes)
+            return message
+        }
     }
 
     private let bytesLow: Int
@@ -27,8 +40,45 @@ final class MessageStreamBuffer: Sendable {
     /// Whether the reader is so far behind that the server must wait.
     var isFull: Bool { state.withLock { $0.bytes >= bytesHigh } }
 
+    /// Call it before the first message.
+    ///
+    /// - Parameter cancel: ends the call after an eviction.
+    func charge(to budget: MemoryBudget, cancel: @escaping @Sendable () -> Void) {
+        let reservation = MemoryReservation(.sending, in: budget, canWait: true) { [weak self] in
+            // The thread that evicts may hold the lock of another buffer.
+            Task { [weak self] in if self?.dropIfEvicted() == true { cancel() } }
+        }
+        state.withLock { $0.reservation = reservation }
+    }
+
+    /// Reserves a message that begins to arrive while the buffer `isFull`.
+    ///
+    /// - Returns: false if it does not fit.
+    func reserve(heldUp bytes: Int) -> Bool {
+        state.withLock { state in
+            guard state.reservation?.resize(to: state.bytes + bytes) != false else { return false }
+            state.heldUpBytes = bytes
+            return true
+        }
+    }
+
+    private func dropIfEvicted() -> Bool {
+        state.withLock { state in
+            guard let reservation = state.reservation, reservation.isEvicted else { return false }
+            let status = RPCStatus(
+                dropping: state.bytes + state.heldUpBytes, in: reservation.budget)
+            let error = RPCClientError(status: status, wasSent: true)
+            state.reader.take()?.resume(returning: .failure(error))
+            state = State(isFinished: true, error: error)
+            return true
+        }
+    }
+
     func push(_ message: ByteBuffer) {
         let reader = state.withLock { state -> CheckedContinuation<Outcome, Never>? in
+            guard !state.isFinished else { return nil }
+            state.heldUpBytes = 0
+            defer { state.reservation?.forceResize(to: state.bytes) }
             if let reader = state.reader {
                 state.reader = nil
                 return reader
@@ -42,8 +92,9 @@ final class MessageStreamBuffer: Sendable {
 
     func finish(_ error: RPCClientError?) {
         let reader = state.withLock { state -> CheckedContinuation<Outcome, Never>? in
-            state.isFinished = true
-            state.error = error
+            guard !state.isFinished else { return nil }
+            (state.isFinished, state.error, state.heldUpBytes) = (true, error, 0)
+            state.reservation?.forceResize(to: state.bytes)
             defer { state.reader = nil }
             return state.reader
         }
@@ -58,10 +109,7 @@ final class MessageStreamBuffer: Sendable {
         let outcome = await withCheckedContinuation { continuation in
             let now = state.withLock { state -> Outcome? in
                 precondition(state.reader == nil, "two readers of one message stream")
-                if let message = state.messages.popFirst() {
-                    state.bytes -= message.readableBytes
-                    return .success(message)
-                }
+                if let message = state.popFirst() { return .success(message) }
                 if state.isFinished {
                     return state.error.map(Outcome.failure) ?? .success(nil)
                 }
@@ -75,9 +123,8 @@ final class MessageStreamBuffer: Sendable {
 
     private func takeNow() -> (Outcome, drained: Bool)? {
         state.withLock { state in
-            guard let message = state.messages.popFirst() else { return nil }
             let before = state.bytes
-            state.bytes -= message.readableBytes
+            guard let message = state.popFirst() else { return nil }
             return (.success(message), before > bytesLow && state.bytes <= bytesLow)
         }
     }

@@ -120,8 +120,17 @@ package final class RPCClient: Sendable {
         let call = ClientCall(
             path: path, message: message, metadata: metadata, timeout: timeout,
             sink: .stream(buffer), settings: settings)
-        core.submit(.start(call, .stream(buffer)))
+        start(call, into: buffer)
         return RPCMessageStream(call: call, buffer: buffer, core: core)
+    }
+
+    private func start(_ call: ClientCall, into buffer: MessageStreamBuffer) {
+        if let budget = settings.memory {
+            buffer.charge(to: budget) { [weak call, core] in
+                if let call { core.submit(.cancel(call)) }
+            }
+        }
+        core.submit(.start(call, .stream(buffer)))
     }
 
     /// A call in which both sides stream. It begins with `start`.
@@ -147,7 +156,7 @@ package final class RPCClient: Sendable {
             settings: settings)
         let queue = RPCRequestWriter.Queue()
         call.requests = queue
-        core.submit(.start(call, .stream(buffer)))
+        start(call, into: buffer)
         return (
             RPCRequestWriter(queue: queue, call: call, core: core),
             RPCMessageStream(call: call, buffer: buffer, core: core)

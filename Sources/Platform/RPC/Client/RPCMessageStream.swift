@@ -54,7 +54,6 @@ package struct RPCMessageStream: AsyncSequence, Sendable {
                 core.submit(.cancel(call))
             }
             if drained { core.submit(.consumed(call)) }
-            if case .success(let message?) = outcome { call.consumed(message) }
             return try outcome.get()
         }
     }
