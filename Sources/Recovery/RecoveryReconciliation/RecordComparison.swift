@@ -159,6 +159,11 @@ final class RecordComparison {
         let (history, name) = (subject.history, subject.history.name)
         if subject.protection?.lastExcluded != nil { try read(subject, depth: Self.depthMax) }
         guard !ServerKeys.contains(name.key[...], in: name.keyspace) else { return }
+        if let page = history.directory?.unparsed {
+            try differences.add(
+                .doubtful, name, page,
+                note: "an honest version does not parse; import the list again")
+        }
         let isUntouched: Bool =
             subject.live?.revision == history.newest?.version.content?.modRevision
         if let reason = subject.reason, join.live == nil || isUntouched {

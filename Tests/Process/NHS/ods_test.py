@@ -302,6 +302,31 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
 
 
 @pytest.mark.full
+def test_a_recovery_lists_an_honest_page_that_does_not_parse(clusters, spinectl, folder):
+    cluster = indexed(clusters.serving(nodes=1))
+    directory, records = load_all(Directory(cluster.nodes[0])), cluster.client(keyspace="fhir")
+    archive = ["--repository", folder / "repository", "--identity", folder / "identity"]
+    cluster.ok("backup", "enable", *archive[:2], "--recipient", backups.make_identity(archive[3]), "--archive-interval", "1s")
+    (page,) = (each for each in records.all(b"$ods/rows/epraccur/", b"$ods/rows/epraccur0") if b"A11111" in each["value"])
+    records.put(page["key"], page["value"][:-2])
+    backups.wait_archived(spinectl, cluster)
+    start = backups.now()
+    directory.load([row("Y99999", "FORGED")], replace=True).ok()
+    end = backups.now()
+    backups.wait_archived(spinectl, cluster)
+    directory.load([row("B22222")]).ok()
+    backups.wait_archived(spinectl, cluster)
+    with check("the reconciliation names the page"):
+        cluster.ok("recover", "plan", folder / "incident", *archive, "--signer", cluster.json("backup", "status")["signer"],
+                   "--exclude", f"{start}..{end}")
+        listed = list(csv.DictReader((folder / "incident/forecast.csv").read_text("utf-8-sig").splitlines()))
+        assert [(each["kind"], each["key"]) for each in listed if "does not parse" in each["note"]] == [("doubtful", page["key"].decode())]
+    with check("a revert writes no list that lacks the page's organisations"):
+        done = cluster.run("backup", "revert", *archive, "--from", start, "--to", end, "--no-holds")
+        assert "0 restored" in done.stdout and ", 0 kept" not in done.stdout, done
+
+
+@pytest.mark.full
 def test_other_members_follow_and_outlive_the_directory(clusters):
     cluster = indexed(clusters.serving(nodes=3, flags=["--ods-base", "fhir-ods"]))
     assert order(cluster.nodes[0], "FA999") == "warned", "the base does not exist"

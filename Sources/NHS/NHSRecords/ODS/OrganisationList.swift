@@ -72,8 +72,13 @@ package struct OrganisationList: Sendable {
     package var keys: [Bytes] { [kind.headKey] + (0..<Self.pageCount).map { key(page: $0) } }
 
     /// The parts of a record that an import changes one by one: a page's rows by code, or a head's facts by name.
-    package static func entries(in value: Bytes?) -> [String: String] {
-        guard let value, let tree = try? JSONParser.parse(value) else { return [:] }
+    ///
+    /// - Returns: none for a record that does not exist, and nil for one that does not parse.
+    package static func entries(in value: Bytes?) -> [String: String]? {
+        guard let value else { return [:] }
+        guard let tree = try? JSONParser.parse(value),
+            (tree["rows"] ?? tree["checksum"])?.string != nil
+        else { return nil }
         var entries: [String: String] = [:]
         for name in ["completed", "dated", "lastCode"] { entries[name] = tree[name]?.string }
         for row in (tree["rows"]?.string ?? "").utf8.split(separator: 0x0A) {
@@ -83,14 +88,20 @@ package struct OrganisationList: Sendable {
         return entries
     }
 
+    /// nil if a record or a row does not parse.
+    ///
     /// - Parameter entries: gives those of the record with a key.
-    package init(_ kind: Organisation.Kind, entries: (Bytes) -> [String: String]) {
+    package init?(_ kind: Organisation.Kind, entries: (Bytes) -> [String: String]?) {
         self.kind = kind
-        let head: [String: String] = entries(kind.headKey)
+        guard let head = entries(kind.headKey) else { return nil }
         (completed, dated, lastCode) = (head["completed"], head["dated"], head["lastCode"])
         for key in keys.dropFirst() {
-            for (code, row) in entries(key) {
-                organisations[code] = Organisation(kind, stored: ArraySlice(row.utf8))
+            guard let rows = entries(key) else { return nil }
+            for (code, row) in rows {
+                guard let parsed = Organisation(kind, stored: ArraySlice(row.utf8)) else {
+                    return nil
+                }
+                organisations[code] = parsed
             }
         }
     }

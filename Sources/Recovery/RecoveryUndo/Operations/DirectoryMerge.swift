@@ -10,6 +10,9 @@ import RecoveryRestore
 ///
 /// Every import rewrites all records of its list, and so carries the earlier imports' rows forward. This follows each
 /// organisation by itself instead: it has the row from the last honest import that changed it.
+///
+/// A list that needs an honest version which does not parse is not merged. Its honest imports then conflict with the
+/// excluded ones like any other writes, and are listed for review.
 struct DirectoryMerge {
     private struct Place: Hashable {
         var base: KeyspaceID
@@ -26,6 +29,8 @@ struct DirectoryMerge {
     private var intended: [Place: [String: String]] = [:]
     /// For each excluded entry, the intended one of its time. An earlier revert may have brought the first back.
     private var replaced: [Entry: String?] = [:]
+    /// Their `intended` entries lack those of an honest version that does not parse.
+    private var unknown: Set<Place> = []
 
     fileprivate mutating func take(
         _ version: RecordVersion, after previous: RecordVersion?, in base: KeyspaceID,
@@ -33,8 +38,17 @@ struct DirectoryMerge {
     ) {
         let place = Place(base: base, key: version.key)
         guard isExcluded || intended[place] != nil else { return }
-        let old: [String: String] = OrganisationList.entries(in: previous?.content?.value)
-        let new: [String: String] = OrganisationList.entries(in: version.content?.value)
+        let before: [String: String]? = OrganisationList.entries(in: previous?.content?.value)
+        let after: [String: String]? = OrganisationList.entries(in: version.content?.value)
+        if before == nil && intended[place] == nil || after == nil && !isExcluded {
+            unknown.insert(place)
+        } else if before == nil, !isExcluded, version.authorship.kind != .revert,
+            unknown.remove(place) != nil
+        {
+            // An import into a damaged list carries nothing forward.
+            intended[place] = [:]
+        }
+        let (old, new): ([String: String], [String: String]) = (before ?? [:], after ?? [:])
         var entries: [String: String] = intended[place] ?? old
         for name in Set(old.keys).union(new.keys) where old[name] != new[name] {
             let entry = Entry(place: place, name: name, value: new[name])
@@ -49,15 +63,18 @@ struct DirectoryMerge {
         intended[place] = entries
     }
 
-    /// The intended values of a list's records, by key; none if it has no organisation.
+    /// The intended values of a list's records, by key; none if it has no organisation, and nil if they are unknown.
     ///
     /// - Parameter stored: the value of a record that no excluded write has changed.
     fileprivate func values(
         of kind: Organisation.Kind, in base: KeyspaceID, stored: (Bytes) -> Bytes?
-    ) -> [Bytes: Bytes] {
-        let list = OrganisationList(kind) {
-            intended[Place(base: base, key: $0)] ?? OrganisationList.entries(in: stored($0))
+    ) -> [Bytes: Bytes]? {
+        let list = OrganisationList(kind) { (key: Bytes) -> [String: String]? in
+            let place = Place(base: base, key: key)
+            return unknown.contains(place)
+                ? nil : intended[place] ?? OrganisationList.entries(in: stored(key))
         }
+        guard let list else { return nil }
         guard !list.organisations.isEmpty else { return [:] }
         return Dictionary(uniqueKeysWithValues: list.records.map { ($0, $1.serialized()) })
     }
@@ -84,12 +101,13 @@ struct DirectoryMerge {
             guard keys.allSatisfy({ own[$0] != nil }),
                 keys.contains(where: { intended[Place(base: base, key: $0)] != nil })
             else { continue }
-            let old: [Bytes: Bytes] = earlier.values(of: kind, in: base) {
+            let old: [Bytes: Bytes]? = earlier.values(of: kind, in: base) {
                 own[$0].flatMap { changes[$0].before?.content?.value }
             }
-            let new: [Bytes: Bytes] = values(of: kind, in: base) {
+            let new: [Bytes: Bytes]? = values(of: kind, in: base) {
                 own[$0].flatMap { changes[$0].after.content?.value }
             }
+            guard let old, let new else { continue }
             for (key, value) in new {
                 guard let index = own[key], let record = changes[index].after.content else {
                     continue
@@ -156,10 +174,10 @@ struct DirectoryRevert {
             // Without a step for its head, a list would no longer match its checksum.
             for kind in Organisation.Kind.allCases where histories[kind.headKey]?.isBuiltOn == true
             {
-                let values: [Bytes: Bytes] = merge.values(of: kind, in: base) {
+                let values: [Bytes: Bytes]? = merge.values(of: kind, in: base) {
                     histories[$0]?.newest?.content?.value
                 }
-                for (key, value) in values {
+                for (key, value) in values ?? [:] {
                     guard let history = histories[key], let record = history.record else {
                         continue
                     }
