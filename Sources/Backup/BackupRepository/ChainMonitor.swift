@@ -1,6 +1,7 @@
 import Cryptography
 import ObjectStorage
 import Primitives
+import RecordModel
 
 /// Checks that a repository still holds what a restore of the latest state reads: the schedule's last point, every
 /// manifest after it, and their packs. Each check does a bounded part of the reading, and the next one continues.
@@ -59,6 +60,8 @@ package struct ChainMonitor: Sendable {
     private var summaries: [ListedManifest: Summary] = [:]
     /// Where the next check of the packs continues.
     private var cursors: [ChainManifest.Kind: (lookup: Int, hash: Int)] = [:]
+    /// A document whose copy is there but cannot be read. A new point need not replace it, since it reads only a share.
+    package private(set) var denied: (object: DocumentObject, problem: BackupProblem)?
 
     package init() {}
 
@@ -132,6 +135,7 @@ package struct ChainMonitor: Sendable {
     /// - Returns: damage that a new point repairs, in words.
     package mutating func checkPacks(in store: any ObjectStore) async throws -> String? {
         let manifests = summaries.values.sorted { $0.link.sequence < $1.link.sequence }
+        var sampled: [DocumentObject] = []
         do {
             for kind in [ChainManifest.Kind.point, .segment] {
                 let packs = manifests.filter { $0.kind == kind }.flatMap(\.packs)
@@ -149,6 +153,7 @@ package struct ChainMonitor: Sendable {
                             try await DocumentCopies(in: store).available($0)
                         }
                         while try await copies.next() != nil {}
+                        sampled += some
                     } else {
                         _ = try await pack.fetch(from: store)
                     }
@@ -156,6 +161,11 @@ package struct ChainMonitor: Sendable {
                     cursor.hash = (cursor.hash + 1) % packs.count
                 }
                 cursors[kind] = cursor
+            }
+            if let object = denied?.object ?? sampled.randomElement() {
+                denied = try await DocumentCopies(in: store).refusal(of: object).map {
+                    (object, $0)
+                }
             }
             return nil
         } catch let problem as BackupProblem {

@@ -77,6 +77,11 @@ def test_an_unreadable_version_is_only_damage(site, server, proxy):
         wait_archived(site.ctl, source)
         site.ctl.ok("backup", "disable", *endpoints(source))
         assert "InvalidObjectState" in team.fails("backup", "verify", url)
+    with check("pruning stops at such a manifest, and says why and what to do"):
+        before = versions(server, "cold/")
+        said = Spinectl(site.binaries, server.role("prune", BUCKET, "cold")).fails("backup", "prune", "--repository", url)
+        assert all(each in said for each in ("InvalidObjectState", "nothing was pruned, because it may need", "delete that version")), said
+        assert versions(server, "cold/") == before
     with check("a restore reads the locked originals beneath unreadable packs"):
         time.sleep(1.1)
         trusted = now()
@@ -191,9 +196,12 @@ def test_a_denied_object_of_the_repository_stops_no_backup(site, server, proxy):
     library.put(fhir.Server(cluster.nodes[0].fhir), "Binary/a", 2_000)
     cluster.ok("backup", "enable", "--repository", url, "--recipient", site.recipient, "--archive-interval", "1s")
     wait_archived(site.ctl, cluster)
-    with check("a denied copy is replaced"):
+    with check("doctor reports a denied copy"):
         (copy,) = versions(server, "denied/documents/")
-        proxy.denied, moment = {copy["Key"]}, now()
+        proxy.denied = {copy["Key"]}
+        processes.wait_until("the finding", lambda: copy["Key"].removeprefix("denied/") in cluster.run("doctor").stdout, 120, 1)
+    with check("a denied copy is replaced"):
+        moment = now()
         cluster.ok("backup", "now")
         await_point(moment)
         assert len(versions(server, "denied/documents/")) == 2

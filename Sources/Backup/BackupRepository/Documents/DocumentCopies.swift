@@ -105,6 +105,19 @@ package struct DocumentCopies: Sendable {
         return whole
     }
 
+    /// The store's refusal to read the document's last part; nil if it gives that of any whole copy, or has none.
+    func refusal(of object: DocumentObject) async throws -> BackupProblem? {
+        var problem: BackupProblem?
+        for copy in try await copies(of: object) where copy.isWhole(object) {
+            guard let last = copy.originals.last,
+                case .unreadable(let reason) = try await store.read(
+                    last.key, version: last.id, limit: last.bytes)
+            else { return nil }
+            problem = BackupProblem(.unreadable, object: last.key, reason)
+        }
+        return problem
+    }
+
     /// Finds the copy that counts.
     ///
     /// - Parameter readsContent: false checks the digest only if several are available.

@@ -24,8 +24,9 @@ extension Pruner {
         }
         // Manifests that are new, or have another signer, share the same copies.
         let known = Set(chain.entries.map(\.sequence))
-        for listed in try await StoredManifest.list(in: chain.store)
-        where !known.contains(listed.sequence) {
+        let all: [ListedManifest] = try await StoredManifest.list(in: chain.store)
+        try await Self.requireReadable(all, besides: chain, "no document was pruned")
+        for listed in all where !known.contains(listed.sequence) {
             let lists = try await listed.first(in: chain.store)?.stored.manifest.documentLists
             try await census.add((lists ?? []).map { (listed.sequence, $0) })
         }

@@ -40,10 +40,8 @@ package struct Pruner: Sendable {
     ) async throws {
         (self.chain, self.isDryRun, self.workspace) = (chain, isDryRun, workspace)
         try chain.requireNoFork()
-        // It may be intact, and need any other manifest or pack.
-        if let problem = chain.problems.map(\.1).first(where: { $0.kind == .unreadable }) {
-            throw problem
-        }
+        try await Self.requireReadable(
+            StoredManifest.list(in: chain.store), besides: chain, "nothing was pruned")
         let entries = chain.entries
         let protection = try await ObjectProtection(chain.store, now: now, workspace: workspace)
         let packKeys = try await packKeys()
@@ -119,6 +117,32 @@ package struct Pruner: Sendable {
             keeping: Set(
                 entries.indices.filter { !removed.contains($0) }.map { entries[$0].sequence }),
             protection)
+    }
+
+    /// A manifest that the store refuses to read may be intact, and need any other manifest, pack or document.
+    ///
+    /// - Parameter outcome: for the error.
+    static func requireReadable(_ all: [ListedManifest], besides chain: Chain, _ outcome: String)
+        async throws
+    {
+        let known = Set(chain.entries.map(\.sequence))
+        for listed in all where !known.contains(listed.sequence) {
+            var rest: ListedManifest? = listed
+            while let version = rest {
+                rest = version.next
+                do {
+                    _ = try await version.read(from: chain.store)
+                } catch let problem as BackupProblem {
+                    // The chain reports an invalid one.
+                    guard problem.kind == .unreadable else { continue }
+                    throw BackupProblem(
+                        .unreadable, object: problem.object,
+                        "\(problem.reason); \(outcome), because it may need any object. Retrieve it from "
+                            + "its archive or allow this role to read it, or run `spinectl backup repair`. "
+                            + "If no backup wrote it, delete that version")
+                }
+            }
+        }
     }
 
     /// Verifying a point can take hours, in which an incident may begin.

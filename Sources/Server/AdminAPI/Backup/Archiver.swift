@@ -223,9 +223,13 @@ struct Archiver {
             ?? (chain.unreadableTail == nil ? chain.invalidAfterHead : nil).map {
                 "\(ChainManifest.key($0)) is not a valid manifest, so a restore with --latest fails"
             }
-        let found = cause.map {
-            "\($0); find out who else writes to the repository, and enable backups in another one"
-        }
+        let found =
+            cause.map {
+                "\($0); find out who else writes to the repository, and enable backups in another one"
+            }
+            ?? monitor.denied.map {
+                "\($0.problem); a restore may lack this document, so let the members read its copy, or run `spinectl backup verify` and `backup repair`"
+            }
         guard found != obstacle else { return }
         if progress.failure == obstacle { progress.failure = found }
         obstacle = found
