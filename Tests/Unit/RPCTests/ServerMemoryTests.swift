@@ -50,7 +50,7 @@ import Testing
         try await TestServer.with(Self.methods) { test in
             try await test.withClient(settings: own) { client in
                 var unread = client.serverStreaming(Self.large, ByteBuffer()).makeAsyncIterator()
-                try await waitUntil { budget.statistics.bytes[.processing] ?? 0 > 800_000 }
+                try await waitUntil { budget.statistics.bytes[.sending] ?? 0 > 800_000 }
                 #expect(try await unread.next()?.readableBytes == 900_000)
                 #expect(try await client.unary(Self.large, ByteBuffer()).readableBytes == 900_000)
                 #expect(budget.statistics.bytes.isEmpty)
