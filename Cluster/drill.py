@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-from lib import attack, auth, backups, documents, fhir, patients, processes, s3
+from lib import attack, auth, backups, documents, fhir, patients, processes, s3, second_incident
 from lib.backups import endpoints, now, wait_archived
 from lib.cluster import ClusterError
 from lib.forgery import Forgery
@@ -343,6 +343,7 @@ def play_generated(options: argparse.Namespace, folder: Path) -> str:
         f"Its signed report is {report}." if report.exists() else
         f"It signs no report until the changes that a revert cannot undo are dealt with: see {options.report_dir / 'current.html'}."))
     listed = scene.check(recovered, options.report_dir)
+    say(f"3. {second_incident.play(scene, recovered, options.report_dir)}")
     return f"drill: ok  seed {options.seed}, {method}, base {base}, records {len(scene.model)}, listed differences {listed}"
 
 

@@ -26,6 +26,9 @@ SERVICE_ROLES = [SCOPES["pds"], SCOPES["prescriber"], SCOPES["dispenser"], f"spi
 # Each kind is a method of `Scene`. Every schedule has each rare kind, as a forgery or as honest work.
 COMMON = ["put", "put", "delete", "write_note", "delete_note", "rename", "prescribe"]
 RARE = ["merge", "load", "set_retention", "add_user", "expunge"]
+BORN, SWAPPED = "1980-01-02", "1980-02-01"
+# Only `overlook` changes these, so that the first recovery has no reason to.
+OVERLOOKED_KEY, OVERLOOKED_NOTE = "k/overlooked", "Basic/overlooked"
 SETTINGS = ["eps-retention", "receipt-retention"]
 # The audit log's times follow the commits by some milliseconds. This keeps honest work out of an excluded period.
 GAP_SECONDS = 0.05
@@ -40,6 +43,8 @@ class Turn:
     actor: str
     is_forged: bool
     kinds: list[str]
+    # Of a bad release: only its changes of this element are wrong.
+    element: str = ""
 
 
 def schedule(seed: int) -> list[Turn]:
@@ -56,6 +61,9 @@ def schedule(seed: int) -> list[Turn]:
     if chance.random() < 0.3:
         turns.append(Turn(chance.choice(stolen), True, ["recover_earlier"]))
     chance.shuffle(turns)
+    for turn in (Turn(CLERK, True, ["bad_release"], "Patient.birthDate"), Turn(chance.choice(stolen), False, ["overlook"])):
+        if chance.random() < 0.6:
+            turns.insert(chance.randrange(len(turns)), turn)
     return turns
 
 
@@ -63,7 +71,8 @@ def followed(key: str, value: bytes) -> JSON:
     """The fields of a stored resource that the model follows."""
     resource = json.loads(value)
     if key.startswith("Patient/"):
-        return {"family": resource["name"][0]["family"], "linked": any(link["type"] == "replaced-by" for link in resource.get("link", []))}
+        return {"family": resource["name"][0]["family"], "born": resource.get("birthDate"),
+                "linked": any(link["type"] == "replaced-by" for link in resource.get("link", []))}
     if key.startswith("Task/"):
         return {"status": resource["businessStatus"]["coding"][0]["code"]}
     return {"text": resource["code"]["text"]}
@@ -71,7 +80,7 @@ def followed(key: str, value: bytes) -> JSON:
 
 def differences(directory: Path) -> list[dict[str, str]]:
     """The rows of the last reconciliation. Those of the plan's forecast are older."""
-    files = sorted(directory.glob("*.csv"), key=lambda file: file.stat().st_mtime_ns)
+    files = sorted(set(directory.glob("*.csv")) - {directory / "worklist.csv"}, key=lambda file: file.stat().st_mtime_ns)
     return [row for file in files[-1:] for row in csv.DictReader(file.read_text("utf-8-sig").splitlines(keepends=True))]
 
 
@@ -97,6 +106,11 @@ class Scene:
         self.touched: set[Record] = set()
         # The records that an intruder has expunged.
         self.erased: set[Record] = set()
+        # The right values of the records whose forgeries only a second recovery excludes, and those exclusions.
+        self.overlooked: dict[Record, JSON | None] = {}
+        self.overlooked_periods: list[str] = []
+        # Of the newest cluster.
+        self.repository = folder / "repository"
         # By name: the users, roles and bases that must or must not exist, and the settings' values.
         self.administration: dict[str, bool | str] = {}
         self.notes = [f"Basic/n{number}" for number in range(6)]
@@ -104,9 +118,9 @@ class Scene:
         self.open_prescriptions: list[tuple[Prescription, str]] = []
         self._secure()
         self._populate()
-        self.team.ok("backup", "enable", *endpoints(self.cluster), "--repository", folder / "repository",
+        self.team.ok("backup", "enable", *endpoints(self.cluster), "--repository", self.repository,
                      "--recipient", backups.make_identity(folder / "identity.txt"), "--archive-interval", "1s")
-        self.trust = ["--repository", folder / "repository", "--identity", folder / "identity.txt",
+        self.trust = ["--repository", self.repository, "--identity", folder / "identity.txt",
                       "--signer", wait_archived(self.team, self.cluster)["signer"]]
 
     def _secure(self) -> None:
@@ -137,23 +151,26 @@ class Scene:
         for key in self.notes:
             self.write_note(key)
         for key in self.patients:
-            self.send("PUT", key, {"resourceType": "Patient", "id": key.partition("/")[2], "name": [{"family": "Original"}]})
-            self._record(self.base, key, {"family": "Original", "linked": False})
+            self.send("PUT", key, {"resourceType": "Patient", "id": key.partition("/")[2], "name": [{"family": "Original"}], "birthDate": BORN})
+            self._record(self.base, key, {"family": "Original", "born": BORN, "linked": False})
+        self.put(OVERLOOKED_KEY)
+        self.write_note(OVERLOOKED_NOTE)
+        self.notes.remove(OVERLOOKED_NOTE)
         self._order()
 
     @contextmanager
-    def acting(self, actor: str, is_forged: bool = False) -> Iterator[None]:
-        self.actor, self.is_forged = actor, is_forged
+    def acting(self, actor: str, is_forged: bool = False, element: str = "") -> Iterator[None]:
+        self.actor, self.is_forged = actor, is_forged and not element
         time.sleep(GAP_SECONDS if is_forged else 0)
         start = now()
         yield
         if is_forged:
-            self.exclusions.append(f"{actor}@{start}..{now()}")
+            self.exclusions.append(f"{actor}@{start}..{now()}" + (element and f"/{element}"))
             time.sleep(GAP_SECONDS)
 
     def play(self, turns: list[Turn]) -> None:
         for turn in turns:
-            with self.acting(turn.actor, turn.is_forged):
+            with self.acting(turn.actor, turn.is_forged, turn.element):
                 for kind in turn.kinds:
                     getattr(self, kind)()
 
@@ -225,6 +242,30 @@ class Scene:
         key, family = key or self.chance.choice(self.patients), self._name()
         self.send("PUT", key, self.send("GET", key) | {"name": [{"family": family}]})
         self._record(self.base, key, {"family": family})
+
+    def bad_release(self) -> None:
+        """Swaps days and months among honest work, once in the same write. A later `rename` carries the wrong date forward."""
+        for index, key in enumerate(self.chance.sample(self.patients, 4)):
+            patient = self.send("GET", key) | {"birthDate": SWAPPED}
+            if index == 0:
+                patient["name"] = [{"family": self._name()}]
+                self._record(self.base, key, {"family": patient["name"][0]["family"]})
+            self.send("PUT", key, patient)
+        self.write_note()
+
+    def overlook(self) -> None:
+        """Forgeries that the team finds only after its recovery. Until then the model takes them for honest."""
+        planted = f"{OVERLOOKED_KEY}-new"
+        for record in (("default", OVERLOOKED_KEY), ("default", planted), (self.base, OVERLOOKED_NOTE)):
+            self.overlooked[record] = self.model.get(record)
+        time.sleep(GAP_SECONDS)
+        start = now()
+        self.delete(OVERLOOKED_KEY)
+        self.put(planted)
+        self.write_note(OVERLOOKED_NOTE)
+        self.notes.remove(OVERLOOKED_NOTE)
+        self.overlooked_periods.append(f"{self.actor}@{start}..{now()}")
+        time.sleep(GAP_SECONDS)
 
     def merge(self) -> None:
         source, target = self.chance.sample(self.patients, 2)
@@ -303,8 +344,8 @@ class Scene:
         cluster, planning, running = self.cluster, list[object](), list[object]()
         if method == "restore":
             cluster.stop()
-            cluster = self.serve()
-            planning, running = ["--new-repository", self.folder / "repository-2"], ["--admin-password-file", cluster.password_file("root")]
+            cluster, self.repository = self.serve(), Path(f"{self.repository}-2")
+            planning, running = ["--new-repository", self.repository], ["--admin-password-file", cluster.password_file("root")]
         plan = self.plan(directory, cluster, exclusions, *planning)
         result = self.team.run("recover", "run", directory, *endpoints(cluster), "--timeout", 60, "--identity", self.folder / "identity.txt",
                                "--plan", plan["planSha256"], *running)

@@ -11,6 +11,8 @@ package struct Account: Codable, Equatable, Sendable {
         case held
         /// The reconciliation itself lists it for review.
         case doubtful
+        /// A person has closed its item of the worklist.
+        case accepted
         /// A client has written it after the plan's end.
         case later
         /// Its excluded writes are absent.
@@ -18,12 +20,16 @@ package struct Account: Codable, Equatable, Sendable {
         /// A lease or retention decides about it.
         case bookkeeping
 
+        /// It awaits a person.
+        var isOpen: Bool { [.unaccounted, .review, .held, .doubtful].contains(self) }
+
         var words: String {
             switch self {
             case .unaccounted: "unaccounted"
             case .review: "listed for review"
             case .held: "held"
             case .doubtful: "doubtful"
+            case .accepted: "accepted by the team"
             case .later: "written after the plan's end"
             case .excluded: "without their excluded writes"
             case .bookkeeping: "left to leases and retention"
@@ -53,6 +59,14 @@ package struct Account: Codable, Equatable, Sendable {
         package var keyspace: String?
         /// Of a load.
         package var records: Int?
+
+        /// The one in `remedy`, whose other words no user has chosen.
+        package var command: String? {
+            guard let remedy, let start = remedy.firstIndex(of: "`"),
+                let end = remedy.lastIndex(of: "`"), start < end
+            else { return nil }
+            return String(remedy[start..<end].dropFirst())
+        }
 
         package var sentence: String {
             let source: String =
@@ -128,12 +142,6 @@ package struct Account: Codable, Equatable, Sendable {
     /// Whether a run may say "recovered".
     package var isComplete: Bool { unaccounted == 0 }
 
-    /// Says how many records await a person; nil if none does.
-    package var doubt: String? {
-        let count: Int = self[.review] + self[.held] + self[.doubtful]
-        return count == 0 ? nil : "\(count.counting("record")) may still be wrong"
-    }
-
     /// Qualifies any statement that the recovery is complete.
     package var limitation: String? {
         uncompared.map {
@@ -166,18 +174,11 @@ package struct Account: Codable, Equatable, Sendable {
         return sentences(of: [.unaccounted, .urgent]) + alerts + gaps.map(\.sentence) + limits
     }
 
-    package var tasks: [String] {
-        let place: String = list.map { " in \($0)" } ?? ""
+    /// The open administrative changes, and `otherTasks`. The worklist has the records.
+    package var tasks: [String] { sentences(of: [.unaccounted, .urgent, .open]) + otherTasks }
+
+    package var otherTasks: [String] {
         var tasks: [String] = []
-        if self[.unaccounted] > 0 {
-            tasks.append(
-                "correct \(self[.unaccounted].counting("unaccounted record"))\(place), with another plan or by writing each again"
-            )
-        }
-        tasks += sentences(of: [.unaccounted, .urgent, .open])
-        if self[.doubtful] > 0 {
-            tasks.append("review \(self[.doubtful].counting("doubtful record"))\(place)")
-        }
         if let limitation {
             tasks.append(
                 "run `spinectl recover check` as a user who may read every keyspace, because \(limitation)"

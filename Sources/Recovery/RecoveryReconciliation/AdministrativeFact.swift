@@ -149,8 +149,10 @@ package enum AdministrativeFact: Hashable {
         return verb + flags + ["--"] + arguments
     }
 
+    package static func command(_ words: [String]) -> String { "`spinectl \(quoted(words))`" }
+
     /// An intruder chooses some of the words, and an operator pastes them into a shell.
-    package static func command(_ words: [String]) -> String {
+    package static func quoted(_ words: [String]) -> String {
         let quoted: [String] = words.map { word in
             let isPlain: Bool =
                 !word.isEmpty
@@ -161,7 +163,7 @@ package enum AdministrativeFact: Hashable {
             let inner: [String] = word.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }
             return "'\(inner.joined())'"
         }
-        return "`spinectl \(quoted.joined(separator: " "))`"
+        return quoted.joined(separator: " ")
     }
 }
 

@@ -62,22 +62,24 @@ package struct Reconciliation {
         -> Account
     {
         try await run(
-            scope.method == .revert ? cluster : nil, isForecast: true, reviews: [], csv: csv)
+            scope.method == .revert ? cluster : nil, isForecast: true, reviews: [], csv: csv,
+ open: nil)
     }
 
     /// It only reads, so it can be repeated.
     ///
     /// - Parameters:
-    ///   - reviews: the files of the `ReviewList`s of the revert and the replay.
+    ///   - reviews: the files of the `ReviewList`s of the recovery, and of the accepted records.
     ///   - csv: the file that gets every difference.
-    package func check(_ cluster: any ReconciledCluster, reviews: [String] = [], csv: String? = nil)
+    ///   - open: gets the records and the administrative changes that await a person.
+    package func check(_ cluster: any ReconciledCluster, reviews: [String] = [], csv: String? = nil, open: OpenRecords? = nil)
         async throws -> Account
     {
-        try await run(cluster, isForecast: false, reviews: reviews, csv: csv)
+        try await run(cluster, isForecast: false, reviews: reviews, csv: csv, open: open)
     }
 
     private func run(
-        _ cluster: (any ReconciledCluster)?, isForecast: Bool, reviews: [String], csv: String?
+        _ cluster: (any ReconciledCluster)?, isForecast: Bool, reviews: [String], csv: String?, open: OpenRecords?
     ) async throws -> Account {
         let survey: ClusterSurvey? = try await cluster?.survey()
         let live: KeyJoin.Live? =
@@ -87,10 +89,8 @@ package struct Reconciliation {
             try await join.run()
             return join
         }
-        for path in reviews {
-            try ReviewList.read(path) { try join.add(.listed(reason: $2), for: $1, in: $0) }
-        }
-        let differences = Differences(scratch: workspace.scratch)
+        let differences = Differences(scratch: workspace.scratch, open: open)
+        for path in reviews { try take(list: path, join, differences) }
         var account = Account(isForecast: isForecast)
         let log = try await AdministrativeLog(self, cluster)
         account.alerts = try await RecordComparison(self, join, log, into: differences).run()
@@ -103,6 +103,25 @@ package struct Reconciliation {
         account.take(changes)
         account.notes = (survey?.notes ?? []) + review.notes
         try differences.finish(into: &account, with: changes, csv: csv)
+        open?.changes = changes
+        if let live { try await open?.run(self, join, live) }
         return account
+    }
+
+    private func take(list path: String, _ join: KeyJoin, _ differences: Differences) throws {
+        try ReviewList.read(path) { keyspace, key, reason in
+            let name = RecordName(keyspace, key)
+            if reason.hasPrefix(ReviewList.acceptedPrefix) {
+                guard let through = UInt64(reason.dropFirst(ReviewList.acceptedPrefix.count)) else {
+                    throw BackupProblem(.malformed, object: path, "an acceptance has no timestamp")
+                }
+                try differences.add(
+                    .accepted, name, by: Differences.Write(nil), cause: through, note: "")
+            } else if reason.hasPrefix(ReviewList.orphanPrefix) {
+                try differences.add(.doubtful, name, nil, note: reason)
+            } else {
+                try join.add(.listed(reason: reason), for: key, in: keyspace)
+            }
+        }
     }
 }

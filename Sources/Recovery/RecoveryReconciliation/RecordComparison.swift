@@ -411,7 +411,8 @@ final class RecordComparison {
             verdict.kind == .unaccounted
         {
             return try differences.add(
-                .doubtful, history.name, newest,
+                .doubtful, history.name, by: Differences.Write(newest),
+                cause: Differences.Write(left ?? history.expected).microseconds,
                 note: "a client has written it since, but before that \(verdict.note)")
         }
         try differences.add(.later, history.name, newest, note: "")

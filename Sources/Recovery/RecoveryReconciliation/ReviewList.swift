@@ -12,6 +12,10 @@ import Synchronization
 package final class ReviewList: Sendable {
     /// Starts the reason of a record that an undo by element has left. A person's later edit can end its review.
     package static let conflictPrefix: String = "conflict: "
+    /// Starts the reason of a resource that refers to one that a revert has deleted.
+    package static let orphanPrefix: String = "orphan: "
+    /// Precedes the timestamp up to which a person has accepted a record's writes.
+    package static let acceptedPrefix: String = "accepted: "
 
     private let sorted: Mutex<ExternalSorter>
 
@@ -37,21 +41,11 @@ package final class ReviewList: Sendable {
         }
     }
 
-    static func read(
+    package static func read(
         _ path: String,
         _ body: (_ keyspace: KeyspaceID, _ key: Bytes, _ reason: String) throws -> Void
     ) throws {
-        guard let file = fopen(path, "re") else { throw Workspace.failure("open", path) }
-        var buffer: UnsafeMutablePointer<CChar>?
-        var capacity: Int = 0
-        defer {
-            free(buffer)
-            fclose(file)
-        }
-        var number: Int = 0
-        while case let count = getline(&buffer, &capacity, file), count > 0 {
-            number += 1
-            let line = UnsafeRawBufferPointer(start: buffer, count: count)
+        try forEachLine(of: path) { line, number in
             let fields: [String] = line.dropLast()
                 .split(separator: 0x09, omittingEmptySubsequences: false)
                 .map { String(decoding: $0, as: UTF8.self) }
@@ -63,6 +57,24 @@ package final class ReviewList: Sendable {
                     "line \(number) is not a keyspace, a key in hexadecimal and a reason")
             }
             try body(keyspace, key, fields[2])
+        }
+    }
+
+    /// - Parameter body: borrows each line with its line feed. The first has number 1.
+    package static func forEachLine(
+        of path: String, _ body: (_ line: UnsafeRawBufferPointer, _ number: Int) throws -> Void
+    ) throws {
+        guard let file = fopen(path, "re") else { throw Workspace.failure("open", path) }
+        var buffer: UnsafeMutablePointer<CChar>?
+        var capacity: Int = 0
+        defer {
+            free(buffer)
+            fclose(file)
+        }
+        var number: Int = 0
+        while case let count = getline(&buffer, &capacity, file), count > 0 {
+            number += 1
+            try body(UnsafeRawBufferPointer(start: buffer, count: count), number)
         }
         guard ferror(file) == 0 else { throw Workspace.failure("read", path) }
     }

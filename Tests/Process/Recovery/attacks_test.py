@@ -7,7 +7,7 @@ from itertools import islice
 
 import pytest
 from Harness.checks import check
-from lib import attack, demographics, fhir, prescriptions, processes, reindexing, services
+from lib import attack, demographics, fhir, prescriptions, processes, reindexing, second_incident, services
 from lib.backups import endpoints, wait_archived
 from lib.prescriptions import PRESCRIBE, RELEASE, Prescription
 from lib.sample import PDS, PHARMACY, PRACTICE
@@ -31,7 +31,9 @@ def make_scene(clusters, seed=0, base="fhir"):
 def test_the_result_equals_the_model_or_is_listed(clusters, seed, method, base):
     scene, directory = make_scene(clusters, seed, base), clusters.folder / "incident"
     scene.play(attack.schedule(seed))
-    scene.check(scene.recover(method, directory, scene.exclusions), directory)
+    scene.check(recovered := scene.recover(method, directory, scene.exclusions), directory)
+    if (seed, method, base) in FULL:
+        second_incident.play(scene, recovered, directory)
 
 
 def person(number):
@@ -108,7 +110,7 @@ def test_a_revert_by_the_audit_logs_times(clusters):
         printed = scene.team.fails("recover", "check", *common, saying="NOT recovered")
         assert not (directory / "report.json").exists()
         for verb in ("user delete", "role delete"):
-            scene.team.ok(*suggested(printed, verb), *endpoints(cluster))
+            scene.team.ok(*suggested(printed, verb))
         plan = scene.team.json("recover", "show", directory)["planSha256"]
         printed = scene.team.ok("recover", "run", *common, "--plan", plan).stdout
         assert re.fullmatch(r"recovered, but \d+ records? may still be wrong", printed.splitlines()[-1]) and "user delete" not in printed

@@ -136,7 +136,9 @@ def test_swapped_dates_of_birth_are_undone_and_all_else_stays(site, method, base
         assert "has left a wrong change" in str(expect(200, server.get(f"Patient/{new}")))
         scene.store("root", [person(new) | {"birthDate": "1990-03-04"}])
         assert scene.root.ok(*scene.words("check")).stdout.splitlines()[-1] == "Recovered: every difference is accounted for"
-        scene.root.ok("backup", "holds", "clear", "--marks", "--record", f"Patient/{new}", *endpoints(scene.users.cluster))
+        command, = (row["command"] for row in scene.rows("worklist.csv") if row["patient"])
+        assert command.startswith("spinectl backup holds clear --marks")
+        scene.root.ok(*command.split()[1:])
         assert "urn:spine:recovery" not in str(expect(200, server.get(f"Patient/{new}")))
 
 

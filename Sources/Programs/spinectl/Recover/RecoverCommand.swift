@@ -34,18 +34,25 @@ struct RecoverCommand: AsyncParsableCommand {
             var plan: RecoveryPlan
             var planSha256: String
             var steps: [RecoveryReport.Outcome]
+            var worklist: Worklist?
         }
         let plan = try directory.plan()
         let progress = try directory.progress(of: plan)
+        let list: Worklist? = try Worklist.read(in: directory)
         try output.print(
-            columns: [], rows: try rows(plan, in: directory) + rows(progress?.facts ?? []),
-            json: Shown(plan: plan, planSha256: try plan.hash(), steps: progress?.steps ?? []))
+            columns: [],
+            rows: try rows(plan, in: directory)
+                + rows(progress?.facts(with: list, in: directory) ?? [])
+                + (list.map { [[$0.totals.verdict]] } ?? []),
+            json: Shown(
+                plan: plan, planSha256: try plan.hash(), steps: progress?.steps ?? [],
+                worklist: list))
     }
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "show",
-            abstract: "Show a plan and its progress, without a cluster or keys.",
+            abstract: "Show a plan, its progress and its worklist, without a cluster or keys.",
             examples: ["spinectl recover show incident"])
 
         @OptionGroup var place: RecoveryDirectoryArgument

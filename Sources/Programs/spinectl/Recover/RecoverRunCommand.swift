@@ -129,12 +129,13 @@ struct RecoverRunCommand: AsyncParsableCommand {
                 "warning: a plan of version 1 was not reconciled with the archive; run `spinectl recover check`"
             )
         }
-        let limits: [String] = [report.account?.doubt, report.account?.limitation].compactMap(
-            \.self)
+        let list: Worklist? = try recovery.worklist ?? Worklist.read(in: directory)
+        let totals: Worklist.Totals? = list?.totals ?? report.totals
+        let limits: [String] = [totals?.doubt, totals?.limitation].compactMap(\.self)
         try output.print(
             columns: [],
             rows: RecoverCommand.rows(
-                report.facts + [("Report", ["\(directory[.page]), signed by \(signed.signer)"])])
+                report.facts(with: list, in: directory) + [("Report", ["\(directory[.page]), signed by \(signed.signer)"])])
                 + [
                     [
                         "recovered"

@@ -10,8 +10,7 @@ extension RecoveryRun {
         let later: LaterTransactions = try await reader.transactions(
             toRevertAfter: plan.clean, in: try await chain(), through: plan.until)
         let undo = try await ElementUndo(plan, among: later, workspace: workspace)
-        // A replay takes a revert's mark to undo the replayed versions, and would write them again if it were repeated.
-        let writing: any ClusterAccess = plan.method == .revert ? connection.reverting : connection
+        let writing: any ClusterAccess = correcting
         let done: ElementUndo.Result = try await target.reading { cluster in
             let groups: [KeyspaceID] = try await cluster.survey().groups.map(\.id).filter {
                 undo.bases.contains($0.whole)

@@ -25,6 +25,9 @@ package struct RecoveryDirectory: Sendable {
         case replayList = "replay.list"
         case mergesList = "merges.list"
         case conflictsList = "conflicts.list"
+        case acceptedList = "accepted.list"
+        case worklist = "worklist.json"
+        case worklistTable = "worklist.csv"
         case elements = "impact/elements.csv"
         case impact, review
     }

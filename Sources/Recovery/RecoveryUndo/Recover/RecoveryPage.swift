@@ -3,7 +3,7 @@ import Primitives
 import RecoveryReconciliation
 import RecoveryRepository
 
-/// A recovery as one HTML file without scripts or outside assets. Only `examples` quotes records.
+/// A recovery as one HTML file without scripts or outside assets. Only `examples` and `worklist` quote records.
 package struct RecoveryPage {
     package enum Occasion: String {
         case plan = "Recovery plan"
@@ -16,7 +16,8 @@ package struct RecoveryPage {
     package var timeline: AuthorTimeline?
     /// The reconciliation's totals.
     package var account: [(name: String, count: Int)] = []
-    /// The holds, marks and reviews that remain.
+    package var worklist: Worklist?
+    /// The worklist's totals.
     package var remaining: [(name: String, count: Int)] = []
     /// The steps, the tasks and other results. The values are not escaped.
     package var facts: [(name: String, values: [String])] = []
@@ -47,6 +48,7 @@ package struct RecoveryPage {
         let sections: [(title: String, body: String)] = [
             ("Warnings", warnings.isEmpty ? "" : "<ul>\(warnings)</ul>"),
             (isForecast ? "Expected to remain" : "Remaining", Self.figures(remaining)),
+            ("Worklist", worklist.map(Self.table) ?? ""),
             ("Examples of the selected elements", Self.table(examples)),
             ("Changes by author", chart ?? ""),
             (
@@ -58,7 +60,8 @@ package struct RecoveryPage {
         var parts: [String] = [
             HTML.head(title: "\(occasion.rawValue) of cluster \(Self.text(plan.cluster))"),
             "<style>svg,tr,.figures p{break-inside:avoid}h2{break-after:avoid}"
-                + ".figures p{border:1px solid}th{white-space:normal}</style>",
+                + ".figures p{border:1px solid}th{white-space:normal}"
+                + ".work td{overflow-wrap:anywhere}.work code{user-select:all}</style>",
             "<h1>\(occasion.rawValue)</h1>",
             "<p class=note>Planned at \(plan.created.wholeSeconds).</p>",
         ]
@@ -86,6 +89,22 @@ package struct RecoveryPage {
     private static func figures(_ counts: [(name: String, count: Int)]) -> String {
         let boxes: [String] = counts.map { "<p>\(text($0.name))<b>\($0.count)</b></p>" }
         return boxes.isEmpty ? "" : "<div class=figures>\(boxes.joined())</div>"
+    }
+
+    private static func table(_ list: Worklist) -> String {
+        guard !list.items.isEmpty else { return "" }
+        let rows: [String] = list.items.map { item in
+            let record: String = item.kind == .record ? "\(item.record) in \(item.keyspace)" : ""
+            let cells: [String] = [item.patient, record, item.reason, item.present, item.clean]
+            return "<tr><th scope=row>\(item.blocks ? "yes" : "no")"
+                + cells.map { "<td>\(text($0))" }.joined()
+                + "<tr><td><td colspan=5><code>\(text(item.command))</code>"
+        }
+        let heads: [String] = ["Blocks", "Patient", "Record", "Reason", "Present", "Clean"]
+        let more: Int = list.totals.items - list.items.count
+        return "<table class=work><tr>" + heads.map { "<th scope=col>\($0)" }.joined() + "\n"
+            + rows.joined(separator: "\n") + "</table>"
+            + (more > 0 ? "<p class=note>worklist.csv has \(more) more.</p>" : "")
     }
 
     private static func table(_ facts: [(name: String, values: [String])]) -> String {

@@ -34,10 +34,13 @@ extension RecoveryPlan {
         Set(exclusions.compactMap(\.actor)).filter(Policy.isTokenSubject).sorted()
     }
 
+    /// For one of `excludedSubjects` that is not locked.
+    static func lockTask(of subject: String) -> String {
+        "\(subject) has excluded writes and is not locked; unless its tokens are safe, run \(AdministrativeFact.command(["user", "lock", subject])) on the recovered cluster before clients return"
+    }
+
     /// One for each of `excludedSubjects` that is not among these.
     func lockTasks(locked: [String]) -> [String] {
-        excludedSubjects.filter { !locked.contains($0) }.map {
-            "\($0) has excluded writes and is not locked; unless its tokens are safe, run \(AdministrativeFact.command(["user", "lock", $0])) on the recovered cluster before clients return"
-        }
+        excludedSubjects.filter { !locked.contains($0) }.map(Self.lockTask)
     }
 }

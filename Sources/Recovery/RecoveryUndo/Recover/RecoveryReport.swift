@@ -39,6 +39,7 @@ package struct RecoveryReport: Codable, Sendable {
     package var account: Account?
     /// The `holds`, `marks` and `reviews` that the reconciliation found.
     package var outstanding: [String: Int]?
+    package var worklist: Worklist.Totals?
 
     package init(_ plan: RecoveryPlan) throws {
         (self.plan, planSha256, formatVersion) = (plan, try plan.hash(), plan.formatVersion)
@@ -53,36 +54,44 @@ package struct RecoveryReport: Codable, Sendable {
     package var remaining: [RecoveryPlan.Step] { Array(plan.steps.dropFirst(steps.count)) }
 
     /// For people. The values are not escaped.
-    package var facts: [(name: String, values: [String])] {
+    ///
+    /// - Parameter todo: in place of the tasks.
+    private func facts(todo: [String]? = nil) -> [(name: String, values: [String])] {
         let tasks = steps.flatMap(\.tasks)
         var facts = [(name: "Approved by", values: [approver ?? "no second person"])]
         for outcome in steps { facts.append(("Step \(outcome.step)", [outcome.detail])) }
-        if let account { facts.append(("Account", account.lines)) }
-        if !tasks.isEmpty { facts.append(("Still to do", tasks)) }
+        if let account {
+            let open: [String] = account.tasks
+            facts.append(("Account", account.lines.filter { !open.contains($0) }))
+        }
+        if !(todo ?? tasks).isEmpty { facts.append(("Still to do", todo ?? tasks)) }
         return facts
     }
 
-    /// One sentence; nil before the reconciliation, and for a run of version 1.
-    package var verdict: String? {
-        guard let account else { return nil }
-        guard account.isComplete else {
-            return "NOT recovered: \(account.unaccounted.counting("unaccounted difference"))"
-        }
-        let doubt: String = account.doubt.map { ", but \($0)" } ?? ""
-        return account.limitation.map { "Recovered as far as was compared\(doubt): \($0)" }
-            ?? "Recovered" + (doubt.isEmpty ? ": every difference is accounted for" : doubt)
+    /// For a terminal. The values are not escaped.
+    package func facts(with list: Worklist?, in directory: RecoveryDirectory) -> [(
+        name: String, values: [String]
+    )] {
+        facts(todo: list?.lines(in: directory))
     }
 
-    /// - Parameter signer: nil for the unsigned page of a later check.
-    package func html(signedBy signer: Signer?) -> String {
+    /// nil before the reconciliation, and for a run of version 1.
+    package var totals: Worklist.Totals? { worklist ?? account.map(Worklist.Totals.init) }
+
+    /// One sentence.
+    package var verdict: String? { totals?.verdict }
+
+    /// - Parameters:
+    ///   - signer: nil for the unsigned page.
+    ///   - list: only for the unsigned page, since it quotes records.
+    package func html(signedBy signer: Signer?, listing list: Worklist? = nil) -> String {
         var page = RecoveryPage(signer == nil ? .check : .report, of: plan, planSha256: planSha256)
         (page.verdict, page.timeline, page.signer) = (verdict, plan.timeline, signer)
         page.account = account?.totals ?? []
-        page.remaining = (outstanding ?? [:]).sorted { $0.key < $1.key }.map {
-            (name: $0.key.capitalized, count: $0.value)
-        }
+        (page.remaining, page.worklist) = (worklist?.figures ?? [], list)
         let times: [String] = [started, steps.last?.finished ?? started].map(\.wholeSeconds)
-        page.facts = [(name: "Started and finished", values: times)] + facts
+        page.facts =
+            [(name: "Started and finished", values: times)] + facts(todo: list == nil ? nil : [])
         return page.html
     }
 }

@@ -12,10 +12,15 @@ import RecoveryRestore
 import SpineClient
 import WireProtocol
 
-/// The end of a run: the comparison with the archive, and the tasks that the cluster's state leaves.
+/// The end of a run: the comparison with the archive, and the worklist that the cluster's state leaves.
 extension RecoveryRun {
-    /// Reconciles again and writes the current page. It changes neither the cluster, the progress nor the report.
+    /// Reconciles again and writes the worklist. It changes neither the cluster, the progress nor the report.
     package mutating func check() async throws {
+        try await requireRecovered()
+        _ = try await compare(into: .currentDifferences)
+    }
+
+    mutating func requireRecovered() async throws {
         guard report.remaining.allSatisfy({ $0 == .backups || $0 == .reconcile }) else {
             throw BackupProblem(
                 .refused,
@@ -28,36 +33,35 @@ extension RecoveryRun {
             )
         }
         try await checkCluster()
-        try writeCurrentPage(with: try await compare(into: .currentDifferences))
     }
 
     /// - Throws: if a difference is unaccounted for, so that the step stays open and no report is signed.
     mutating func reconcile() async throws -> RecoveryReport.Outcome {
-        let outcome = try await compare(into: .differences)
-        guard let account = report.account, !account.isComplete else {
-            try directory.remove(.currentPage)
-            return outcome
+        _ = try await compare(into: .differences)
+        let outcome: RecoveryReport.Outcome = report.steps.removeLast()
+        guard let account = report.account, !account.isComplete else { return outcome }
+        let items: [String] = (worklist?.printed ?? []).map {
+            "to do: \($0.sentence); close it with `\($0.command)`"
         }
-        try writeCurrentPage(with: outcome)
-        let others: [String] = account.lines.filter { !outcome.tasks.contains($0) }
-        for line in others + outcome.tasks.map({ "to do: \($0)" }) {
+        for line in account.lines.filter({ !outcome.tasks.contains($0) }) + items {
             workspace.note(CSV.escaped(line))
         }
         throw BackupProblem(
             .refused,
-            "the recovery is incomplete, with \(account.unaccounted.counting("unaccounted difference")); see \(directory[.differences]) and \(directory[.currentPage])"
+            "the recovery is incomplete, with \(account.unaccounted.counting("unaccounted difference")); close the blocking items in \(directory[.currentPage]) or \(directory[.worklistTable])"
         )
     }
 
-    private mutating func writeCurrentPage(with outcome: RecoveryReport.Outcome) throws {
-        report.steps.removeAll { $0.step == .reconcile }
-        for index in report.steps.indices { report.steps[index].tasks = [] }
-        report.steps.append(outcome)
-        try directory.write(Bytes(report.html(signedBy: nil).utf8), to: .currentPage)
+    mutating func show(_ list: Worklist) throws {
+        (worklist, report.worklist) = (list, list.totals)
+        try directory.write(Bytes(report.html(signedBy: nil, listing: list).utf8), to: .currentPage)
     }
 
-    private mutating func compare(into list: RecoveryDirectory.File) async throws
-        -> RecoveryReport.Outcome
+    /// Writes the differences, the worklist and its page, and ends `report` with the step `reconcile`.
+    ///
+    /// - Parameter ids: of the items whose records the result is to keep.
+    mutating func compare(into list: RecoveryDirectory.File, wanting ids: [String] = [])
+        async throws -> WorklistBuilder
     {
         if plan.method == .revert, let reason = try await target.awaitArchive() {
             workspace.warn("the archive lacks the newest writes: \(reason)")
@@ -69,23 +73,49 @@ extension RecoveryRun {
         reconciliation.scope.recovered =
             report.steps.last { [.revert, .replay, .correct].contains($0.step) }?.finished
         let lists: [RecoveryDirectory.File] = [
-            .revertList, .replayList, .mergesList, .conflictsList,
+            .revertList, .replayList, .mergesList, .conflictsList, .acceptedList,
         ]
         let (reviews, csv) = (lists.filter(directory.has).map { directory[$0] }, directory[list])
+        let builder = try WorklistBuilder(
+            in: directory, options: options, wanting: ids, scratch: workspace.scratch)
+        let open = OpenRecords(scratch: workspace.scratch) { try builder.add($0) }
+        try await builder.addHolds(of: connection, to: open, workspace)
         let account: Account = try await target.reading {
-            try await reconciliation.check($0, reviews: reviews, csv: csv)
+            try await reconciliation.check($0, reviews: reviews, csv: csv, open: open)
         }
         account.limitation.map(workspace.warn)
-        let holds: HoldSurvey = try await HoldsOperation().run(on: connection, workspace)
         report.account = account
-        report.counts["holds"] = holds.total
+        report.counts["holds"] = builder.holds
         report.outstanding = [
-            "holds": holds.total, "marks": holds.marks,
+            "holds": builder.holds, "marks": builder.marks,
             "reviews": account[.review] + account[.doubtful],
         ]
-        var tasks: [String] =
-            plan.returningDamage + account.tasks
-            + reviewTasks(account, holds, options: reconciliation.scope.options)
+        for change in open.changes { try builder.add(change) }
+        let tasks: [String] = try await addTasks(
+            after: account, in: chain, options: reconciliation.scope.options, to: builder)
+        let done: Worklist = try builder.finish(limitation: account.limitation)
+        let records: [String] = [done.totals.records].filter { $0 > 0 }.map {
+            "close the items of \($0.counting("record")) in \(directory[.worklistTable])"
+        }
+        report.steps.removeAll { $0.step == .reconcile }
+        for index in report.steps.indices { report.steps[index].tasks = [] }
+        report.steps.append(
+            RecoveryReport.Outcome(
+                .reconcile,
+                account.isComplete
+                    ? account.limitation.map { "no difference is unaccounted for, but \($0)" }
+                        ?? "every difference from the archive is accounted for"
+                    : account.unaccounted.counting("unaccounted difference"),
+                tasks: try tasks.filter { try !builder.isAccepted($0) } + records))
+        try show(done)
+        return builder
+    }
+
+    /// - Returns: the tasks and the administrative changes, as the signed report words them.
+    @inline(never) private func addTasks(
+        after account: Account, in chain: Chain, options: [String], to builder: WorklistBuilder
+    ) async throws -> [String] {
+        var tasks: [String] = reviewTasks(account, options: options)
         tasks += try await connection.healthTasks()
         // The account misses an excluded user's later write that another has replaced, or that it may not read.
         tasks += try await uncoveredWrites()
@@ -97,40 +127,43 @@ extension RecoveryRun {
             tasks += try await numberBlockTasks()
         }
         tasks += closingTasks(backupSigner: try await target.backups().signer)
-        return RecoveryReport.Outcome(
-            .reconcile,
-            account.isComplete
-                ? account.limitation.map { "no difference is unaccounted for, but \($0)" }
-                    ?? "every difference from the archive is accounted for"
-                : account.unaccounted.counting("unaccounted difference"),
-            tasks: tasks)
+        let locks: [String: [String]] = Dictionary(
+            plan.excludedSubjects.map { (RecoveryPlan.lockTask(of: $0), ["user", "lock", $0]) }
+        ) { $1 }
+        for task in plan.returningDamage + account.otherTasks + tasks {
+            try builder.add(task: task, closedBy: locks[task])
+        }
+        if let pin = plan.pin, try await isPinned(as: pin, chain) {
+            let task: String =
+                "when the incident is closed, remove the pin \(pin) from \(plan.repository), so that its backups can be pruned"
+            try builder.add(
+                task: task, closedBy: ["backup", "unpin", pin, "--repository", plan.repository],
+                onCluster: false)
+            tasks.append(task)
+        }
+        return plan.returningDamage + account.tasks + tasks
     }
 
-    private func reviewTasks(_ account: Account, _ holds: HoldSurvey, options: [String]) -> [String]
-    {
-        var tasks: [String] = []
-        if account[.review] > 0, plan.corrections != nil {
-            tasks.append(
-                "review \(account[.review].counting("record")) in \(account.list ?? "the list of differences"), and correct each by hand"
-            )
-        } else if account[.review] > 0 {
-            let place: String =
-                plan.method == .revert
-                ? directory[.kept]
-                    + (directory.has(.mergesList) ? " and \(account.list ?? "")" : "")
-                : "\(directory[.review]), and send each organisation its file from there"
-            tasks.append("review \(account[.review].counting("record")) in \(place)")
+    private func isPinned(as name: String, _ chain: Chain) async throws -> Bool {
+        do { return try await Pin.all(in: chain.store).contains { $0.name == name } } catch {
+            try Task.checkCancellation()
+            workspace.warn("the pins cannot be read, so \(name) stays on the worklist: \(error)")
+            return true
         }
-        if let orphans = report.counts["orphans"], orphans > 0 {
+    }
+
+    private func reviewTasks(_ account: Account, options: [String]) -> [String] {
+        var tasks: [String] = []
+        if plan.method == .restore, report.counts["review"] ?? 0 > 0 {
+            tasks.append("send each organisation its file from \(directory[.review])")
+        }
+        if let orphans = report.counts["orphans"], orphans > Self.keptListedMax {
             tasks.append(
-                "review \(orphans.counting("orphan")) in \(directory[.kept]), each of which refers to a record that the revert deleted"
+                "the revert left \(orphans) orphans, of which only \(Self.keptListedMax) are listed; find the others by their references"
             )
         }
         if account[.review] + account[.doubtful] + account[.unaccounted] > 0 {
             tasks += plan.expungeTasks(options: options)
-        }
-        for (count, noun) in [(holds.total, "hold"), (holds.marks, "mark")] where count > 0 {
-            tasks.append("review \(count.counting(noun)) with `spinectl backup holds list`")
         }
         return tasks
     }
@@ -226,11 +259,6 @@ extension RecoveryRun {
         }
         if !backupSigner.isEmpty, !plan.signers.contains(backupSigner) {
             tasks.append("keep the new backups' signer offline: \(backupSigner)")
-        }
-        if let pin = plan.pin {
-            tasks.append(
-                "when the incident is closed, run `spinectl backup unpin \(pin)` on \(plan.repository)"
-            )
         }
         return tasks
     }

@@ -14,9 +14,11 @@ import WireProtocol
 package struct RecoveryRun {
     private typealias Outcome = RecoveryReport.Outcome
 
-    private static let keptListedMax = 100_000
+    static let keptListedMax = 100_000
 
     package internal(set) var report: RecoveryReport
+    /// Set once this value has made or changed the list.
+    package internal(set) var worklist: Worklist?
     /// Of the command line, for the commands that the report suggests.
     package var options: [String] = []
     /// As in `RestoreOperation`.
@@ -30,6 +32,9 @@ package struct RecoveryRun {
     var plan: RecoveryPlan { report.plan }
     var connection: any ClusterAccess { target.connection }
     var workspace: Workspace { backups.workspace }
+    /// For corrections. A replay takes a revert's mark to undo the replayed versions, and would write them again if it were
+    /// repeated.
+    var correcting: any ClusterAccess { plan.method == .revert ? connection.reverting : connection }
 
     /// - Parameter administrator: for a restore that turns authentication on.
     package init(
@@ -191,6 +196,13 @@ package struct RecoveryRun {
         revert.reader = reader
         let done = try await revert.run(from: backups, on: connection)
         try directory.save(done, as: .kept)
+        for orphan in done.orphans {
+            guard let base = KeyspaceID(name: orphan.keyspace) else { continue }
+            try list.add(
+                Bytes(orphan.key.utf8), in: base,
+                reason: ReviewList.orphanPrefix
+                    + "it refers to \(orphan.refersTo), which the revert deleted")
+        }
         try list.write(to: directory[.revertList])
         try done.lateWrites?.requireFinal(or: "the archived writes are undone, but ")
         // An interrupted run's records count as unchanged.
@@ -203,8 +215,7 @@ package struct RecoveryRun {
             .revert,
             "\(reverted.counting("record")) reverted, \(kept) kept"
                 + (done.plan == plan.revertPlan ? "" : "; some have changed since the plan")
-                + (done.orphaned > 0
-                    ? "; \(done.orphaned.counting("orphan")) to review in \(directory[.kept])" : "")
+                + (done.orphaned > 0 ? "; \(done.orphaned.counting("orphan"))" : "")
                 + detail(of: done.notices))
     }
 
