@@ -106,7 +106,11 @@ final class Differences {
         while let first = entry?.key {
             var (all, isHonest): ([Finding], Bool) = ([], false)
             while let (key, value) = entry, key == first {
-                if value.isEmpty { isHonest = true } else { all.append(try Finding(decoding: value)) }
+                if value.isEmpty {
+                    isHonest = true
+                } else {
+                    all.append(try Finding(decoding: value))
+                }
                 entry = try cursor.next()
             }
             let findings: [Finding] = Self.applyingAcceptances(all).sorted { $0.rank < $1.rank }

@@ -63,7 +63,7 @@ package struct Reconciliation {
     {
         try await run(
             scope.method == .revert ? cluster : nil, isForecast: true, reviews: [], csv: csv,
- open: nil)
+            open: nil)
     }
 
     /// It only reads, so it can be repeated.
@@ -72,14 +72,18 @@ package struct Reconciliation {
     ///   - reviews: the files of the `ReviewList`s of the recovery, and of the accepted records.
     ///   - csv: the file that gets every difference.
     ///   - open: gets the records and the administrative changes that await a person.
-    package func check(_ cluster: any ReconciledCluster, reviews: [String] = [], csv: String? = nil, open: OpenRecords? = nil)
+    package func check(
+        _ cluster: any ReconciledCluster, reviews: [String] = [], csv: String? = nil,
+        open: OpenRecords? = nil
+    )
         async throws -> Account
     {
         try await run(cluster, isForecast: false, reviews: reviews, csv: csv, open: open)
     }
 
     private func run(
-        _ cluster: (any ReconciledCluster)?, isForecast: Bool, reviews: [String], csv: String?, open: OpenRecords?
+        _ cluster: (any ReconciledCluster)?, isForecast: Bool, reviews: [String], csv: String?,
+        open: OpenRecords?
     ) async throws -> Account {
         let survey: ClusterSurvey? = try await cluster?.survey()
         let live: KeyJoin.Live? =

@@ -75,7 +75,9 @@ struct RecoverCheckCommand: AsyncParsableCommand {
                     rows: RecoverCommand.rows(report.facts(with: recovery.worklist, in: directory))
                         + [[report.verdict ?? ""]],
                     json: report)
-                guard report.account?.isComplete == true || !(accept + revert).isEmpty else { throw ExitCode(1) }
+                guard report.account?.isComplete == true || !(accept + revert).isEmpty else {
+                    throw ExitCode(1)
+                }
             }
         }
     }

@@ -135,7 +135,9 @@ struct RecoverRunCommand: AsyncParsableCommand {
         try output.print(
             columns: [],
             rows: RecoverCommand.rows(
-                report.facts(with: list, in: directory) + [("Report", ["\(directory[.page]), signed by \(signed.signer)"])])
+                report.facts(with: list, in: directory) + [
+                    ("Report", ["\(directory[.page]), signed by \(signed.signer)"])
+                ])
                 + [
                     [
                         "recovered"

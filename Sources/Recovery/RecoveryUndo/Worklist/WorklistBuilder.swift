@@ -1,3 +1,4 @@
+import BackupRepository
 import FHIRSearch
 import Primitives
 import RecordModel
