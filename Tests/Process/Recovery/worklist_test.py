@@ -53,7 +53,7 @@ def test_each_record_is_listed_once_and_its_command_closes_it(site, method, base
     cluster = endpoints(scene.users.cluster)
     scene.root.ok(*scene.plan(f"registry@{start}.."), "--exclude", period)
     if method == "restore":
-        assert scene.run().splitlines()[-1] == "recovered, but 4 records may still be wrong"
+        assert scene.run().splitlines()[-1] == "recovered, but 5 records may still be wrong"
         wrong, blocking = [carried, secret, corrected, held], {f"Patient/{held}"}
     else:
         scene.store("registry", [honest[late] | FORGED])
@@ -66,7 +66,7 @@ def test_each_record_is_listed_once_and_its_command_closes_it(site, method, base
     items = {item["record"]: item for item in listed["items"] if item["kind"] == "record"}
 
     with check("a record with a review, a hold and a mark is one item, and the headline counts the items"):
-        expected = [f"Patient/{number}" for number in wrong] + (["Basic/note", "key"] if method == "revert" else [])
+        expected = [f"Patient/{number}" for number in wrong] + ["Basic/note"] + (["key"] if method == "revert" else [])
         assert sorted(item["record"] for item in listed["items"] if item["kind"] == "record") == sorted(expected)
         assert all(items[f"Patient/{number}"]["patient"] == number for number in wrong)
         assert {item["record"] for item in listed["items"] if item["blocks"]} == blocking
@@ -106,8 +106,11 @@ def test_each_record_is_listed_once_and_its_command_closes_it(site, method, base
     with check("each command closes its item"):
         commands = " ".join(item["command"] for item in worklist(scene)["items"])
         assert "backup unpin" in commands and ("user delete 'back door'" in commands) == (method == "revert")
-        for item in worklist(scene)["items"]:
-            close(scene, item)
+        # The tasks count the unaccounted records, so they change with those.
+        for blocks in (True, False):
+            for item in worklist(scene)["items"]:
+                if item["blocks"] == blocks:
+                    close(scene, item)
         assert scene.root.ok(*scene.words("check")).stdout.splitlines()[-1] == "Recovered: every difference is accounted for"
         assert worklist(scene)["items"] == []
         assert scene.root.ok("backup", "holds", "list", *cluster).stdout.strip() == "0 holds"
@@ -119,6 +122,7 @@ def test_each_record_is_listed_once_and_its_command_closes_it(site, method, base
         if method == "revert":
             scene.store("registry", [honest[carried] | FORGED | {"gender": "unknown"}])
             scene.root.fails(*scene.words("check"), saying="NOT recovered: 1 unaccounted difference")
+            scene.root.fails(*scene.words("run"), "--plan", plan, saying="NOT recovered")
     with check("a list that is cut short is refused"):
         (scene.directory / "worklist.json").write_text((scene.directory / "worklist.json").read_text()[:-3])
         scene.root.fails("recover", "show", scene.directory, saying="cut short")

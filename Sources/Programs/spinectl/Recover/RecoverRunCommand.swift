@@ -131,6 +131,11 @@ struct RecoverRunCommand: AsyncParsableCommand {
         }
         let list: Worklist? = try recovery.worklist ?? Worklist.read(in: directory)
         let totals: Worklist.Totals? = list?.totals ?? report.totals
+        if let totals, totals.unaccounted > 0 {
+            throw refusal(
+                "the run has ended, but a later `spinectl recover check` says: \(totals.verdict); see \(directory[.currentPage])"
+            )
+        }
         let limits: [String] = [totals?.doubt, totals?.limitation].compactMap(\.self)
         try output.print(
             columns: [],
