@@ -80,7 +80,8 @@ struct RecordValues {
         else { return }
         let filing = Filing(tree)
         isRestricted = isRestricted || filing.wholeLabel > .unrestricted
-        patients.formUnion(filing.subjects)
+        // A message is filed under no patient.
+        patients.formUnion(filing.subjects.isEmpty ? filing.mentions.numbers : filing.subjects)
     }
 
     private func leaves(_ version: RecordVersion?) -> Leaves {
@@ -128,10 +129,11 @@ struct RecordValues {
             Set(present.keys).union(clean.keys).filter { present[$0] ?? [] != clean[$0] ?? [] }
         }
         var paths: [Path] = differing()
+        let isAsExpected: Bool = paths.isEmpty
         if history.newest == nil, !record.isUnaccounted {
             // The archive has no recent version to compare with.
             return
-        } else if paths.isEmpty {
+        } else if isAsExpected {
             // The doubt is about the honest writes themselves.
             (wanted, clean) = (atCleanMoment, leaves(atCleanMoment))
             paths = differing()
@@ -148,6 +150,9 @@ struct RecordValues {
         record.clean =
             wanted?.content == nil && clean.values.allSatisfy(\.isEmpty)
             ? "(absent)" : text(clean, paths, isHidden)
+        guard isAsExpected else { return }
+        record.clean =
+            paths.isEmpty ? "(the same)" : "(the same; at the last clean moment: \(record.clean))"
     }
 
     /// The version to write again, which is nil for none. The result is nil if there is no safe choice.

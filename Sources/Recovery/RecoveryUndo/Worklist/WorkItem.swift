@@ -83,8 +83,11 @@ package struct WorkItem: Codable, Sendable {
     private static func reason(of open: OpenRecord) -> String {
         guard !open.isCorrected else { return "it has been corrected, and only its mark is left" }
         var parts: [String] = []
-        for (kind, note) in open.findings where kind != .held && !parts.contains(note) {
-            parts.append(note)
+        for (kind, note) in open.findings where kind != .held {
+            let text: String =
+                note == RevertPlan.Action.keepChangedLater.words
+                ? "the revert kept it, because another write followed the excluded one" : note
+            if !parts.contains(text) { parts.append(text) }
         }
         let reasons: Set<RecoveryHold.Reason> = open.holds.map(\.hold).reasons
         let lost: [String] = reasons.filter { !$0.isMark }.names
@@ -107,7 +110,8 @@ package struct WorkItem: Codable, Sendable {
 
     /// Without the record's values.
     var sentence: String {
-        let whose: String = patient.isEmpty ? "" : " of patient \(patient)"
+        let whose: String =
+            patient.isEmpty || record == "Patient/\(patient)" ? "" : " of patient \(patient)"
         let subject: String = kind == .record ? "\(record)\(whose) in \(keyspace): " : ""
         return (blocks ? "BLOCKS: " : "") + subject + reason
     }
