@@ -218,7 +218,9 @@ def test_revocations_outlive_their_lists(clusters, spinectl, folder, nodes):
             service.publish(others + people(8))
             new, plan = clusters.serving(nodes=1), folder / "incident"
             planned = new.json("recover", "plan", plan, *archive, "--signer", signer, "--new-repository", folder / "next", "--to-time", before)
-            assert new.ok("recover", "run", plan, *archive[2:], "--plan", planned["planSha256"]).split()[-1] == "recovered"
+            printed = new.ok("recover", "run", plan, *archive[2:], "--plan", planned["planSha256"])
+            # The revert above has undone ten honest prescriptions, whose marks the restore keeps.
+            assert printed.splitlines()[-1] == "recovered, but 10 records may still be wrong"
             service.use(new)
             service.fails(waiting, REVOKED, is_restored=True)
             assert stored(new, "system") == kept
