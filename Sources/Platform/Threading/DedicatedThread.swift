@@ -7,13 +7,23 @@ package final class DedicatedThread: Sendable {
     private struct Body: @unchecked Sendable {
         let run: @Sendable () -> Void
         let name: String
+        let end: End
     }
+
+    /// Of the thread's body and this object, the one that ends second frees the thread. glibc's `pthread_detach` reads
+    /// freed memory if another thread calls it while the thread exits (its bug 19951).
+    private final class End: Sendable {
+        private let hasCome = Atomic<Bool>(false)
+        func isSecond() -> Bool { hasCome.exchange(true, ordering: .acquiringAndReleasing) }
+    }
+
     private let thread: Mutex<pthread_t?>
+    private let end = End()
 
     /// - Parameter name: at most 15 bytes, as `ps -L` and `perf` show it.
     package init(name: String, _ run: @escaping @Sendable () -> Void) {
         precondition(name.utf8.count <= 15, "thread name \(name) is longer than 15 bytes")
-        let box = Unmanaged.passRetained(Box(Body(run: run, name: name)))
+        let box = Unmanaged.passRetained(Box(Body(run: run, name: name, end: end)))
         var thread = pthread_t()
         var attributes = pthread_attr_t()
         pthread_attr_init(&attributes)
@@ -21,9 +31,8 @@ package final class DedicatedThread: Sendable {
         let code = pthread_create(
             &thread, &attributes,
             { raw in
-                let body = Unmanaged<Box>.fromOpaque(raw!).takeRetainedValue().body
-                setName(body.name)
-                body.run()
+                // The closure is released first, since it may hold this object, or wait for the thread that does.
+                if DedicatedThread.run(raw!).isSecond() { pthread_detach(pthread_self()) }
                 return nil
             }, box.toOpaque())
         pthread_attr_destroy(&attributes)
@@ -33,7 +42,14 @@ package final class DedicatedThread: Sendable {
 
     /// Nobody will wait for it: its stack goes with its end.
     deinit {
-        if let mine = thread.withLock(\.self) { pthread_detach(mine) }
+        if let mine = thread.withLock(\.self), end.isSecond() { pthread_join(mine, nil) }
+    }
+
+    @inline(never) private static func run(_ box: UnsafeMutableRawPointer) -> End {
+        let body: Body = Unmanaged<Box>.fromOpaque(box).takeRetainedValue().body
+        setName(body.name)
+        body.run()
+        return body.end
     }
 
     private final class Box {
