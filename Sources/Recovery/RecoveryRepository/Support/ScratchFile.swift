@@ -3,15 +3,18 @@ import Cryptography
 import Glibc
 import Primitives
 import SnapshotArchive
+import Synchronization
 
 /// Blocks of records in a temporary file without a name. They are compressed, and encrypted under a key that exists only
-/// in memory, so the scratch disk keeps no patient data. For one task at a time.
+/// in memory, so the scratch disk keeps no patient data. One task appends, and then any number may read.
 package final class ScratchFile: @unchecked Sendable {
     private static let compressionLevel: Int32 = -5
 
     private let descriptor: Int32
     private let directory: String
     private let cipher: ChaChaPoly
+    /// The cipher has one context, and the shards of a split read their ancestor's file at once.
+    private let reading = Mutex(())
     private(set) var size = 0
 
     init(in directory: String) throws {
@@ -55,9 +58,12 @@ package final class ScratchFile: @unchecked Sendable {
         let count = Int(try header.read(UInt32.self, "length"))
         var content: Bytes = []
         guard offset + 4 + count <= size,
-            cipher.open(
-                try readExactly(descriptor, at: offset + 4, count: count, of: directory)[...],
-                nonce: ChaChaPoly.nonce(counter: UInt64(offset)), into: &content)
+            case let sealed = try readExactly(
+                descriptor, at: offset + 4, count: count, of: directory),
+            reading.withLock({ _ in
+                cipher.open(
+                    sealed[...], nonce: ChaChaPoly.nonce(counter: UInt64(offset)), into: &content)
+            })
         else { throw BackupProblem(.altered, "a temporary file in \(directory) was damaged") }
         offset += 4 + count
         var fields = ByteReader(content)
