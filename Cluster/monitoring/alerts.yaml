@@ -300,7 +300,7 @@ groups:
   - name: spine-backups
     rules:
       - alert: SpineBackupsNotEnabled
-        expr: max by (cluster) (spine_backup_enabled{job="spined"}) == 0
+        expr: max by (cluster) (spine_backup_enabled{job="spined"}) == 0 unless on (cluster) spine_standby{job="spined"}
         for: 15m
         labels: {severity: critical}
         annotations:
@@ -314,6 +314,25 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the BACKUP alarm is raised"
           runbook_url: docs/operations/alerts.md#spinebackupfailing
+
+      - alert: SpineStandbyLagging
+        expr: |
+          min by (cluster) (spine_standby_lag_seconds{job="spined"})
+          - max by (cluster) (spine_standby_delay_seconds{job="spined"}) > 300
+          or min by (cluster) (spine_standby_copy_age_seconds{job="spined"}) > 300
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: the standby is {{ $value | humanizeDuration }} further behind than it should be"
+          runbook_url: docs/operations/alerts.md#spinestandbylagging
+
+      - alert: SpineStandbyFailing
+        expr: max by (cluster) (spine_standby_failing{job="spined"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: the standby's follower fails"
+          runbook_url: docs/operations/alerts.md#spinestandbyfailing
 
       - alert: SpineDocumentsDamaged
         expr: max by (cluster) (spine_documents_damaged{job="spined"}) > 0

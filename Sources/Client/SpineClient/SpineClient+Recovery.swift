@@ -44,11 +44,20 @@ package struct RestoreState: Hashable, Sendable {
     package var digest: [UInt8]
     /// The keyspace's revision right after the restore; 0 until it is active.
     package var resumedRevision: UInt64
+    /// These are as in `Spine_V1_RestoreStatus`. A step's response has only the cursor.
+    package var cursor: [UInt8] = []
+    package var revision: UInt64 = 0
+    package var newestMicroseconds: UInt64 = 0
+    package var indexingAt: UInt64 = 0
+    package var isStopped: Bool = false
 
     package static let none = RestoreState(
         phase: "none", restoreID: "", nextSequence: 0, rowCount: 0, digest: [], resumedRevision: 0)
 
     package var isUnfinished: Bool { phase == "loading" || phase == "verified" }
+    package var isStandby: Bool {
+        isUnfinished && restoreID.hasPrefix(RestoreProgress.standbyPrefix)
+    }
 }
 
 extension SpineClient {
@@ -272,6 +281,16 @@ extension SpineClient {
             repetition: rootPassword == nil ? .harmless : .harmful)
     }
 
+    package func lock(otherUser name: String) async throws(SpineError) {
+        guard try name != credentials?.load().user else {
+            throw SpineError(code: .refused, message: "it is this command's user")
+        }
+        _ = try await callWithinLimits(
+            MethodPath.Access.lockUser, Spine_V1_LockUserRequest.with { $0.name = name },
+            Spine_V1_AccessResponse.self,
+            repetition: .harmless)
+    }
+
     package func restoreState(keyspace: String) async throws(SpineError) -> RestoreState {
         var request = Spine_V1_RestoreStatusRequest()
         request.keyspace = keyspace
@@ -295,6 +314,13 @@ extension SpineClient {
         }
     }
 
+    /// A step of a standby, which may be repeated.
+    package func standbyStep(_ path: String, _ request: some SwiftProtobuf.Message)
+        async throws(SpineError) -> RestoreState
+    {
+        try await restoreStep(path, request)
+    }
+
     private func restoreStep(
         _ path: String, _ request: some SwiftProtobuf.Message,
         repetition: Repetition = .harmless
@@ -304,6 +330,8 @@ extension SpineClient {
         return RestoreState(
             phase: wire.state, restoreID: wire.restoreID, nextSequence: wire.nextSequence,
             rowCount: wire.rowCount, digest: [UInt8](wire.digest),
-            resumedRevision: wire.resumedRevision)
+            resumedRevision: wire.resumedRevision, cursor: [UInt8](wire.cursor),
+            revision: wire.revision,
+            newestMicroseconds: wire.newestUs, indexingAt: wire.indexingAt, isStopped: wire.stopped)
     }
 }

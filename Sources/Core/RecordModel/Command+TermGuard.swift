@@ -7,6 +7,8 @@ extension Command.Body {
     var needsLevelSix: Bool {
         if case .transfer(let command) = self { return command.step == .discard }
         if case .lease(let command) = self, case .inSteps = command { return true }
+        if case .restore(.follow) = self { return true }
+        if case .restore(.demote) = self { return true }
         return guardsTerms || hasUnion
     }
 

@@ -42,6 +42,10 @@ package enum RestoreCommand: Hashable, Sendable {
     case adopt(restoreID: String, IngestionReceipt)
     /// Adds to the derived index of a restore that is verified or active. Only 0.5.0 proposes it.
     case indexRows(restoreID: String, RestoredIndex.Part)
+    /// Adds later changes to a standby's verified restore. It needs `ClusterLevel.six`.
+    case follow(restoreID: String, FollowStep)
+    /// Closes a fenced keyspace for good, so that it can be loaded as a standby. It needs `ClusterLevel.six`.
+    case demote(restoreID: String)
 }
 
 /// The encoding is in docs/formats/command.md.
@@ -55,6 +59,8 @@ extension RestoreCommand {
         static let stage: UInt8 = 6
         static let adopt: UInt8 = 7
         static let indexRows: UInt8 = 8
+        static let follow: UInt8 = 9
+        static let demote: UInt8 = 10
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -88,6 +94,13 @@ extension RestoreCommand {
             writer.write(Tag.indexRows)
             writer.writeLengthPrefixed(restoreID.utf8)
             part.encode(into: &writer)
+        case .follow(let restoreID, let step):
+            writer.write(Tag.follow)
+            writer.writeLengthPrefixed(restoreID.utf8)
+            step.encode(into: &writer)
+        case .demote(let restoreID):
+            writer.write(Tag.demote)
+            writer.writeLengthPrefixed(restoreID.utf8)
         case .abort(let restoreID):
             writer.write(Tag.abort)
             writer.writeLengthPrefixed(restoreID.utf8)
@@ -120,6 +133,8 @@ extension RestoreCommand {
         case Tag.abort: self = .abort(restoreID: restoreID)
         case Tag.index: self = .index(restoreID: restoreID, try DerivedCommand(decoding: &reader))
         case Tag.stage: self = .stage(restoreID: restoreID)
+        case Tag.follow: self = .follow(restoreID: restoreID, try FollowStep(decoding: &reader))
+        case Tag.demote: self = .demote(restoreID: restoreID)
         case Tag.adopt: self = .adopt(restoreID: restoreID, try IngestionReceipt(decoding: &reader))
         case Tag.indexRows:
             self = .indexRows(restoreID: restoreID, try RestoredIndex.Part(decoding: &reader))

@@ -164,6 +164,8 @@ package struct RestoreProgress: Hashable, Sendable {
     package var digest: LogicalDigest
     /// The revision that the activation jumped to; `Revision.none` if there was no jump yet.
     package var resumedRevision = Revision.none
+    /// Of a standby: how far it has come, in its follower's encoding.
+    package var cursor: Bytes = []
     package init(
         phase: Phase, restoreID: String, nextSequence: UInt64, rowCount: UInt64,
         digest: LogicalDigest

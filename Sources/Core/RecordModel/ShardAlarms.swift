@@ -44,6 +44,8 @@ extension Command.Body {
         case .derived, .restore(.index), .restore(.indexRows), .restore(.stage): true
         case .transfer(let command): command.addsRecords
         case .lease(.grant), .restoreBegin, .restoreRows, .restore(.begin): true
+        case .restore(.follow(_, let step)): !step.rows.isEmpty
+        case .restore(.demote): false
         case .restore(.activate), .restore(.abort), .restore(.adopt), .expunge: false
         // Whoever wants to delete through one needs one, and their number is bounded.
         case .lease, .compact, .restoreFinish, .restoreActivate, .alarms, .retention: false
@@ -57,6 +59,8 @@ extension Command.Body {
         case .write, .compact, .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate: true
         case .restore(.begin), .restore(.activate), .restore(.index), .derived, .expunge: true
         case .restore(.stage), .restore(.adopt), .restore(.indexRows): true
+        case .restore(.follow(_, let step)): step.point != nil
+        case .restore(.demote): true
         case .transfer(let command): command.addsRecords
         // A restore that an alarm has stopped must be able to roll back.
         case .restore(.abort): false

@@ -171,7 +171,8 @@ package struct Resharding {
             }
         #endif
         // The map is read second, so the change that fenced the shard cannot be newer than it.
-        guard state.phase == .fenced, let map = try cluster.map(), map.transferID != state.id,
+        guard state.phase == .fenced, state.id != TransferState.stepDownID,
+            let map = try cluster.map(), map.transferID != state.id,
             map.shards.contains(where: { $0.number == number })
         else { return }
         try cluster.shard(number).apply(.release, for: state.id, after: state)

@@ -136,6 +136,10 @@ package struct FHIRFailure: Error, Sendable {
                 .unavailable, .transient,
                 "The base is unavailable, because it was not restored. An operator must restore it first",
                 retryAfterSeconds: 60)
+        case .refused(.restoring(let id)) where id.hasPrefix(RestoreProgress.standbyPrefix):
+            self.init(
+                .unavailable, .transient, "This cluster is a standby, and does not serve",
+                retryAfterSeconds: 10)
         case .refused(.restoring):
             self.init(
                 .unavailable, .transient,

@@ -76,7 +76,7 @@ package struct EtcdError: Error, Hashable, Sendable {
 
     /// Unavailable, so that a client with endpoints in both clusters tries the other.
     package static let closed = notApplied(
-        "the keyspace is closed here, as the source or the target of a mirror; see spinectl mirror status",
+        "the keyspace is closed here, for a switchover or as the source or the target of a mirror; see spinectl mirror status",
         cause: .closed)
 
     package static let locked = notApplied(
@@ -215,6 +215,12 @@ package struct EtcdError: Error, Hashable, Sendable {
             self = .precondition(
                 "this keyspace or shard was not restored, and does not serve; run spinectl "
                     + "backup restore with --keyspace, or spinectl backup open-empty")
+        case .restoring(let restoreID)
+        where restoreID.utf8.starts(with: RestoreProgress.standbyPrefix.utf8):
+            // Unavailable, like `closed`.
+            self = .notApplied(
+                "this cluster is a standby, and does not serve until spinectl standby promote",
+                cause: .closed)
         case .restoring(let restoreID):
             self = .precondition(
                 "keyspace is being restored (\(restoreID)) and does not serve until that is done; "

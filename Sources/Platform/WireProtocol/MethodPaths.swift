@@ -228,5 +228,8 @@ package enum MethodPath {
         package static let activateRestore = "/spine.v1.Recovery/ActivateRestore"
         package static let abortRestore = "/spine.v1.Recovery/AbortRestore"
         package static let status = "/spine.v1.Recovery/Status"
+        package static let followRestore = "/spine.v1.Recovery/FollowRestore"
+        package static let shapeStandby = "/spine.v1.Recovery/ShapeStandby"
+        package static let stepDown = "/spine.v1.Recovery/StepDown"
     }
 }

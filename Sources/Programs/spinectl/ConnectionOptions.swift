@@ -129,6 +129,33 @@ struct ConnectionOptions: ParsableArguments, Sendable {
         try await run(keyspace: "default", body)
     }
 
+    /// A client of a second cluster, to which this one's credentials are never sent. The caller closes it.
+    func client(
+        ofContext name: String?, keyspace: String = "default",
+        overriding given: [ClusterContext.Field: String?] = [:]
+    )
+        throws -> SpineClient
+    {
+        let selection: ContextSelection? = try ContextSelection.select(
+            named: name, hasAddress: true)
+        func value(_ field: ClusterContext.Field) -> String? {
+            given[field].flatMap(\.self) ?? selection?.context[field]
+        }
+        let endpoints: String =
+            try value(.endpoints) ?? selection?.required(.endpoints, or: "--from") ?? ""
+        var settings = SpineClient.Settings()
+        settings.timeout = .milliseconds(Int64(timeout * 1000))
+        settings.credentials = try value(.credentials).map { try SpineClient.Credentials(file: $0) }
+        let security = SpineClient.Security(
+            authorities: value(.cacert), certificate: value(.cert), key: value(.key))
+        if security.authorities != nil || security.certificate != nil {
+            settings.security = security
+        }
+        return try SpineClient(
+            endpoints: endpoints.split(separator: ",").map(String.init), keyspace: keyspace,
+            settings: settings)
+    }
+
     private func selection() throws -> ContextSelection? {
         try ContextSelection.select(named: namedContext, hasAddress: namedEndpoints != nil)
     }

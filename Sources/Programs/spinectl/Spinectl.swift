@@ -50,7 +50,8 @@ struct Spinectl: AsyncParsableCommand {
             CommandGroup(
                 name: "Backup and recovery",
                 subcommands: [
-                    BackupCommand.self, RecoverCommand.self, DocumentsCommand.self,
+                    BackupCommand.self, RecoverCommand.self, StandbyCommand.self,
+                    DocumentsCommand.self,
                 ]),
             CommandGroup(
                 name: "Security",

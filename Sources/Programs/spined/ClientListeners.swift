@@ -9,6 +9,7 @@ import Logging
 import NIOPosix
 import NodeRuntime
 import RPC
+import RecordModel
 import RecordsAPI
 import ResourceLimits
 import Routing
@@ -53,6 +54,7 @@ struct ClientListeners {
         let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
         let keeper = DocumentKeeper(archive: archive, schedule: documents, logger: logger)
         node.addMetrics { scheduler.metrics() + auditArchiver.metrics() + keeper.metrics() }
+        node.addMetrics { scheduler.standbyMetrics(node.restoreProgress(of: .default)) }
         node.addMetrics { access.baseMetrics(created: node.createdKeyspaces) }
         let balancing = BalancingService(store: direct, usage: node.usage) {
             node.forwarding.client(of: $0, isLasting: false)

@@ -263,6 +263,18 @@ extension EntryPoint {
         (MethodPath.Recovery.beginRestore, EntryPoint(recover, Spine_V1_BeginRestoreRequest.self)),
         // Only between a begin and a finish, which are audited.
         (MethodPath.Recovery.ingestRestoreRows, EntryPoint(recover)),
+        (MethodPath.Recovery.followRestore, EntryPoint(recover)),
+        (
+            MethodPath.Recovery.shapeStandby,
+            EntryPoint(recover, Spine_V1_ShapeStandbyRequest.self) { $0.shardMap = Data() }
+        ),
+        (
+            MethodPath.Recovery.stepDown,
+            EntryPoint(recover, Spine_V1_StepDownRequest.self, approved: true)
+                .refined(Spine_V1_StepDownRequest.self) { entry, request, _ in
+                    entry.needsApproval = request.step == .permit
+                }
+        ),
         (
             MethodPath.Recovery.finishRestore,
             EntryPoint(recover, Spine_V1_FinishRestoreRequest.self) { $0.digest = Data() }

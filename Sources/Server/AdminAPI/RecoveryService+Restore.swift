@@ -102,7 +102,7 @@ extension RecoveryService {
                 case .abort(let id):
                     guard try await live?.abort(id) == true else { break }
                     return call.succeed(Spine_V1_RestoreStatus.with { $0.state = "none" })
-                case .begin, .index, .indexRows, .stage, .adopt: break
+                case .begin, .index, .indexRows, .stage, .adopt, .follow, .demote: break
                 }
                 submit(.restore(command), named: operation, to: keyspace, call)
             } catch {
@@ -164,7 +164,7 @@ extension RecoveryService {
         }
     }
 
-    private func submit(
+    func submit(
         _ body: Command.Body, named operation: String, to keyspace: KeyspaceID,
         _ call: ServiceCall
     ) {
@@ -193,19 +193,37 @@ extension RecoveryService {
         context.readsWhileClosed = true
         store.read(.linearizable, context) { result in
             switch result {
-            case .success(let reader): call.succeed(message(reader.restoreProgress))
+            case .success(let reader): call.succeed(message(reader))
             case .failure(let error): call.fail(error)
             }
         }
     }
 
-    private func keyspace(_ name: String) throws(EtcdError) -> KeyspaceID {
+    func keyspace(_ name: String) throws(EtcdError) -> KeyspaceID {
         guard let keyspace = KeyspaceID(nameOrShard: name), keyspace != .system,
             store.location(of: keyspace) == .here
         else {
             throw .unknownKeyspace(name)
         }
         return keyspace
+    }
+
+    func message(_ given: RecordReader) -> Spine_V1_RestoreStatus {
+        var (status, reader) = (message(given.restoreProgress), given)
+        reader.readsStandby = true
+        status.revision = UInt64(reader.revision.rawValue)
+        status.newestUs = reader.newestRestored.microseconds
+        status.stopped =
+            reader.transactionStatus.prepared.isEmpty
+            && (reader.restoreProgress.isClosed
+                || [.fenced, .abandoned].contains(reader.transfer.phase))
+        // A promotion only waits for the index, and the indexer reports its own failures.
+        if reader.keyspace.isFHIR, reader.restoreProgress.isFollowing,
+            (try? reader.unindexedKeys(limit: 1))?.isEmpty == false
+        {
+            status.indexingAt = reader.appliedIndex.rawValue
+        }
+        return status
     }
 
     private func message(_ progress: RestoreProgress) -> Spine_V1_RestoreStatus {
@@ -220,6 +238,7 @@ extension RecoveryService {
         status.rowCount = progress.rowCount
         status.digest = Data(progress.digest.bytes)
         status.restoreID = progress.restoreID
+        status.cursor = Data(progress.cursor)
         status.resumedRevision = UInt64(progress.resumedRevision.rawValue)
         return status
     }

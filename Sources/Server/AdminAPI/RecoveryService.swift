@@ -86,7 +86,9 @@ package struct RecoveryService: StoreService {
                 }
             },
         ]
-        return streams.merging(restoreMethods) { first, _ in first }
+        return streams.merging(restoreMethods) { first, _ in first }.merging(standbyMethods) {
+            first, _ in first
+        }
     }
 
     // MARK: - Create

@@ -72,6 +72,17 @@ package struct KeyspaceFacts: Sendable {
 }
 
 package struct BackupFacts: Sendable {
+    package struct Standby: Sendable {
+        /// nil until it is loaded.
+        package var lagSeconds: Double?
+        package var copyAgeSeconds: Double?
+        package var delaySeconds: Double = 0
+        package var failure: String?
+        package init() {}
+    }
+
+    /// nil unless the cluster is a standby.
+    package var standby: Standby?
     package var isEnabled = false
     /// The cluster was restored, and `backup release` has not been run.
     package var awaitsRelease = false

@@ -22,6 +22,10 @@ extension Examination {
         guard isServing else {
             guard let first = failures.first else { return }
             if failures.contains(where: \.member.isRestoring) {
+                // A standby is meant to be closed, and a member reports that only after a quorum has confirmed the read.
+                if facts.scrapes.contains(where: { $0.value("spine_standby") == 1 }) {
+                    return count == nil ? () : checkBuiltInGroups()
+                }
                 return report(
                     .critical, nil, "an unfinished restore blocks reads and writes",
                     action:

@@ -184,6 +184,27 @@ extension Examination {
         )
     }
 
+    /// A standby has no backups of its own, and depends on those of its primary.
+    private mutating func check(_ standby: BackupFacts.Standby) {
+        let action: String =
+            "Check that `spinectl standby follow` runs, and that the primary's backups do. If the primary is lost, run `spinectl standby promote`."
+        if let failure = standby.failure {
+            report(
+                .critical, nil, "the standby's follower has failed: \(failure)", action: action,
+                .standby)
+        }
+        guard let lag = standby.lagSeconds else {
+            return report(
+                .warning, nil, "the standby is not loaded yet",
+                action: "Keep `spinectl standby follow` running.", .standby)
+        }
+        let late: Double = max(lag - standby.delaySeconds, standby.copyAgeSeconds ?? 0)
+        guard late > Self.archiveAgeSecondsMax else { return }
+        report(
+            .critical, nil, "the standby is \(Int(late)) seconds further behind than it should be",
+            action: action, .standby)
+    }
+
     mutating func checkBackups() {
         if facts.scrapes.contains(where: { $0.value("spine_fhir_groups_with_holds") ?? 0 > 0 }) {
             report(
@@ -203,6 +224,7 @@ extension Examination {
         guard let backup = facts.backup.value ?? backupFromMetrics else {
             return cannotCheck("the backup status is unavailable: \(facts.backup.reason ?? "")")
         }
+        if let standby = backup.standby { return check(standby) }
         if backup.awaitsRelease {
             return report(
                 .critical, nil, "archiving and FHIR Subscriptions are paused after a restore",
@@ -264,6 +286,13 @@ extension Examination {
         backup.alarm = values("spine_backup_alarm").max() == 1 ? "backups fail or are overdue" : nil
         backup.pointAgeSeconds = values("spine_backup_point_age_seconds").min()
         backup.archiveAgeSeconds = values("spine_backup_archive_age_seconds").min()
+        guard values("spine_standby").max() == 1 else { return backup }
+        var standby = BackupFacts.Standby()
+        standby.lagSeconds = values("spine_standby_lag_seconds").min()
+        standby.copyAgeSeconds = values("spine_standby_copy_age_seconds").min()
+        standby.delaySeconds = values("spine_standby_delay_seconds").max() ?? 0
+        standby.failure = values("spine_standby_failing").max() == 1 ? "see its log" : nil
+        backup.standby = standby
         return backup
     }
 }

@@ -117,5 +117,13 @@ extension BackupFacts {
         (pointAgeSeconds, archiveAgeSeconds) = (age(wire.lastPointUs), age(wire.archivedThroughUs))
         fullEverySeconds = Double(wire.settings.fullEverySeconds)
         archiveIntervalSeconds = Double(wire.settings.archiveIntervalSeconds)
+        guard wire.hasStandby else { return }
+        var found = Standby()
+        (found.lagSeconds, found.copyAgeSeconds) = (
+            age(wire.standby.throughUs), age(wire.standby.fetchedUs)
+        )
+        found.delaySeconds = Double(wire.standby.delaySeconds)
+        found.failure = wire.standby.failure.isEmpty ? nil : wire.standby.failure
+        standby = found
     }
 }

@@ -14,6 +14,19 @@ extension ConsoleService {
     func backupStatus(_ context: RequestContext) async throws -> HTTP1Response {
         let overview = try await sources.backups.overview(context)
         let status = overview.status
+        if status.hasStandby {
+            let position: Spine_V1_StandbyPosition = status.standby
+            return .json([
+                "isEnabled": false, "now": .time(microseconds: status.nowUs),
+                "standby": [
+                    "source": .string(position.source), "copy": .string(position.copy),
+                    "appliedThrough": .time(microseconds: position.throughUs),
+                    "copiedThrough": .time(microseconds: position.fetchedUs),
+                    "delaySeconds": .integer(position.delaySeconds),
+                    "failure": .string(position.failure),
+                ],
+            ])
+        }
         guard status.hasSettings else { return .json(["isEnabled": false]) }
         return .json([
             "isEnabled": true, "isPaused": .bool(status.paused), "alarm": .string(status.alarm),

@@ -141,6 +141,10 @@ CASES = [
 
     critical("SpineBackupsNotEnabled", 14, 16, *flag("spine_backup_enabled", 0, 1)),
     critical("SpineBackupFailing", 4, 6, *flag("spine_backup_alarm", 1, 0)),
+    critical("SpineBackupsNotEnabled", 14, 16, ["spine_backup_enabled 0x30"], ["spine_backup_enabled 0x30", "spine_standby 1x30"]),
+    critical("SpineStandbyLagging", 1, 3, *ratio("spine_standby_lag_seconds", "spine_standby_delay_seconds", DAY, DAY + 400, DAY + 200)),
+    critical("SpineStandbyLagging", 1, 3, *flag("spine_standby_copy_age_seconds", 400, 200)),
+    critical("SpineStandbyFailing", 4, 6, *flag("spine_standby_failing", 1, 0)),
     critical("SpineDocumentsDamaged", 0, 2, *flag("spine_documents_damaged", 3, 0)),
     Case("SpineDocumentCheckFailing", 14, 16, *flag("spine_documents_check_failing", 1, 0)),
     Case("SpineBackupOld", 4, 6,

@@ -40,6 +40,7 @@ GROUPS = [
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/FinishRestore "
                    "Recovery/IngestRestoreRows Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy Settings/Restore")),
+    ({"recovery"}, "Recovery/FollowRestore Recovery/ShapeStandby Recovery/StepDown"),
     ({"recovery"}, "Settings/GetLoadRules Access/LockUser Keyspaces/ListDoubts Keyspaces/SettleDoubt"),
     ({"recovery"}, "Backup/CheckDocuments Backup/GetDocumentReport Backup/AdoptDocuments"),
     # It also needs permission on the whole keyspace.

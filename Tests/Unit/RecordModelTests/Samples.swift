@@ -179,9 +179,10 @@ struct CommandGenerator {
     }
 
     private mutating func restoreCommand(_ name: String) -> RestoreCommand {
-        switch Int.random(in: 0..<3, using: &random) {
+        switch Int.random(in: 0..<5, using: &random) {
         case 0: return .activate(restoreID: name, clockMicroseconds: random.next())
         case 1: return .abort(restoreID: name)
+        case 2: return .demote(restoreID: name)
         default:
             let gaps = (0..<Int64.random(in: 0...3, using: &random)).map {
                 SkippedRevisions.Gap(
@@ -191,6 +192,12 @@ struct CommandGenerator {
                 revision: revision(), compactRevision: revision(),
                 historyFloor: .random(using: &random) ? revision() : nil,
                 skippedRevisions: SkippedRevisions(gaps) ?? .none)
+            if Bool.random(using: &random) {
+                let step = FollowStep(
+                    previous: text(max: 20), cursor: text(max: 20), rows: text(max: 20),
+                    point: .random(using: &random) ? point : nil)
+                return .follow(restoreID: name, step)
+            }
             return .begin(restoreID: name, point, keepsOtherRestore: .random(using: &random))
         }
     }

@@ -88,6 +88,36 @@ import Testing
             } == ["a 2.0", "a 3.0", "b 3.1", "b 4.0 deleted", "b 5.0", "c 6.0", "c 7.0 deleted"])
     }
 
+    @Test func aStandbyThatFollowsEqualsItsSource() throws {
+        let (source, first) = try source()
+        let (shard, id) = (try Shard(.fhir), RestoreProgress.standbyPrefix + "1")
+        _ = try progress(shard, begin(first, id))
+        _ = try progress(shard, .restoreRows(restoreID: id, sequence: 0, rows: encode(first.rows)))
+        _ = try progress(
+            shard,
+            .restoreFinish(restoreID: id, rowCount: UInt64(first.rows.count), digest: first.digest))
+        try source.run(put("c", "2", [term("n", "x")]))
+        try source.run(delete("a"))
+        let last = try archive(source)
+        let later = last.rows.filter { $0.modRevision > first.revision }.sorted {
+            $0.modRevision < $1.modRevision
+        }
+        let step = FollowStep(
+            previous: [], cursor: [1], rows: encode(later),
+            point: .init(revision: last.revision, compactRevision: .none))
+        // The second is a retry.
+        for _ in 0..<2 {
+            #expect(
+                try progress(shard, .restore(.follow(restoreID: id, step))).digest == last.digest)
+        }
+        let stale = RestoreCommand.follow(restoreID: id, FollowStep(previous: [], cursor: [2]))
+        #expect(try mismatch(shard, .restore(stale)).contains("another spinectl"))
+        #expect(try progress(shard, .restoreActivate(restoreID: id)).phase == .active)
+        #expect(try archive(shard).rows == last.rows)
+        #expect(
+            try mismatch(shard, .restore(.demote(restoreID: id))) == "the keyspace still serves")
+    }
+
     @Test func aRestoreReproducesTheShard() throws {
         let (source, archive) = try source()
         let shard = try Shard(.fhir)

@@ -56,7 +56,7 @@ package struct TransferState: Hashable, Sendable {
         #endif
         guard phase != .serving else { return true }
         switch body {
-        case .transfer, .alarms, .retention(.hold), .retention(.release),
+        case .transfer, .alarms, .retention(.hold), .retention(.release), .restore(.demote),
             .derived(.begin), .derived(.step), .derived(.pack):
             return true
         case .transaction(let command): return command.settles

@@ -31,7 +31,11 @@ extension ShardWriter {
             revision: revision, compactRevision: compactRevision, historyFloor: historyFloor)
         if let fault = point.fault { throw .mismatch(fault) }
         try wipeRecords(keepsLeases: keepsLeases)
-        let restore = RestoreState(restoreID, to: point)
+        var restore = RestoreState(restoreID, to: point)
+        // A standby's follower keeps its position while it loads a group again.
+        if let earlier = state.restore?.progress, earlier.restoreID == restoreID {
+            restore.progress.cursor = earlier.cursor
+        }
         state.restore = restore
         note(Effect.restoreBegin, revision.rawValue, compactRevision.rawValue)
         if let historyFloor { note(Effect.historyFloor, historyFloor.rawValue) }

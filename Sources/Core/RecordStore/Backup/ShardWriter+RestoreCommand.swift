@@ -14,6 +14,9 @@ extension ShardWriter {
             return try activateRestore(restoreID, clock: clock, metadata, at: timestamp)
         case .abort(let restoreID): return try abortRestore(restoreID)
         case .stage(let restoreID): return try stageRestore(restoreID)
+        case .follow(let restoreID, let step):
+            return try follow(step, for: restoreID, at: timestamp)
+        case .demote(let restoreID): return try demote(to: restoreID)
         case .adopt(let restoreID, let receipt): return try adopt(receipt, for: restoreID)
         case .indexRows(let restoreID, let part):
             try take(part, for: restoreID, at: timestamp)
@@ -68,6 +71,7 @@ extension ShardWriter {
         at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> RestoreProgress {
         let wasActive = state.refusal == nil
+        let wasStandby: Bool = state.restoreProgress.isStandby
         _ = try restoreActivate(restoreID, at: timestamp)
         if wasActive { return state.restoreProgress }
         // A restore that `Command.Body.restoreBegin` began has not passed this check.
@@ -86,6 +90,8 @@ extension ShardWriter {
         if state.restore?.floorsBefore != nil {
             for (row, _) in try storedRows(in: leaseRanges) { pending.delete(row) }
         }
+        // The changes that a standby has followed have attached their keys, also to leases that have ended since.
+        if wasStandby { try detachKeys(fromLeasesOtherThan: Set(metadata.leases.map(\.id))) }
         try install(metadata)
         leaseChanges.append(.cleared)
         leaseChanges += try reading { () throws(RecordStoreError) in try shard.leases() }

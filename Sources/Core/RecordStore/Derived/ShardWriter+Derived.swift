@@ -9,7 +9,11 @@ extension ShardWriter {
     func perform(
         _ command: DerivedCommand, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> CommandResult {
-        if let refusal = state.refusal { throw .refused(refusal) }
+        if let refusal = state.refusal {
+            // A standby keeps its index current, and takes no writes.
+            if case .txn = command { throw .refused(refusal) }
+            guard state.restoreProgress.isFollowing else { throw .refused(refusal) }
+        }
         return try performWhileClosed(command, at: timestamp)
     }
 
@@ -75,7 +79,8 @@ extension ShardWriter {
             store(index)
         case .pack(let epoch, let rows):
             // A shard that is being filled may have versions above its revision.
-            guard let index, index.restoring == nil, state.refusal == nil,
+            guard let index, index.restoring == nil,
+                state.refusal == nil || state.restoreProgress.isFollowing,
                 state.transfer.phase == .serving
             else { break }
             try reading { () throws(RecordStoreError) in try pack(index, epoch: epoch, rows: rows) }

@@ -37,6 +37,8 @@ package struct RecordReader: Sendable {
     package var mayHold: (@Sendable (Int) -> Bool)?
     /// Whether reads are refused as `locked` if a prepared transaction would change their result.
     package var meetsPreparedWrites = false
+    /// Reads a standby's group although it is closed. Nothing that such a reader returns may reach a client.
+    package var readsStandby = false
     /// The reader was handed to an event loop, where only `Store.scan` and `Store.attemptInMemory` may read rows with it.
     package var isBrief = false
     /// An attempt on the event loop has been given up.
@@ -87,6 +89,7 @@ package struct RecordReader: Sendable {
     package var newestTimestamp: HybridTimestamp { state.newestTimestamp }
     package var effectDigest: EffectDigest { state.digest }
     package var restoreProgress: RestoreProgress { state.restoreProgress }
+    var restoreState: RestoreState? { state.restore }
     package var transfer: TransferState { state.transfer }
     package var transactionStatus: TransactionStatus { state.transactionStatus }
     package var alarms: ShardAlarms { state.alarms }
@@ -104,7 +107,9 @@ package struct RecordReader: Sendable {
 
     /// What every read starts with.
     func shard() throws(RecordReadFailure) -> ShardView {
-        if let refusal = state.refusal { throw .refused(refusal) }
+        if let refusal = state.refusal, !(readsStandby && restoreProgress.isFollowing) {
+            throw .refused(refusal)
+        }
         return uncheckedShard
     }
 

@@ -142,6 +142,9 @@ extension AppliedState {
         }
         if statesTransfer { transfer.encode(into: &writer) }
         if transactions.isActive { transactions.encode(into: &writer) }
+        if let cursor = restore?.progress.cursor, !cursor.isEmpty {
+            writer.writeLengthPrefixed(cursor)
+        }
         return writer.seal(under: KeyLayout.applied(group))
     }
 
@@ -203,6 +206,10 @@ extension AppliedState {
         }
         if version > Self.formatVersionWithoutTransactions {
             transactions = try TransactionState(decoding: &reader)
+        }
+        if phase != .none, reader.remaining > 0 {
+            let cursor = Bytes(try reader.readLengthPrefixed("restore.cursor"))
+            restore?.progress.cursor = cursor
         }
         try reader.expectEnd()
     }

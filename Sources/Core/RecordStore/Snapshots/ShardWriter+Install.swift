@@ -27,6 +27,8 @@ enum Effect {
     static let transfer: UInt64 = 29
     static let transactionRow: UInt64 = 30
     static let transactionsAborted: UInt64 = 31
+    static let restoreFollow: UInt64 = 32
+    static let restoreDemote: UInt64 = 33
 }
 
 extension ShardWriter {

@@ -3,11 +3,18 @@ import RecordModel
 
 /// Stores a source's versions with their own revisions, timestamps and actors.
 extension ShardWriter {
-    /// - Parameter point: required once the target is `following`, whose rows must be whole revisions in order.
-    func copy(_ rows: Bytes, reaching point: RestoreCommand.Point?, at timestamp: HybridTimestamp)
-        throws(RecordReadFailure)
+    /// - Parameter first: nil for a first copy in key order. Otherwise the rows are changes from this revision on, and
+    ///   need a point.
+    /// - Returns: when the newest of them was applied at the source.
+    @discardableResult
+    func copy(
+        _ rows: Bytes, reaching point: RestoreCommand.Point?, from first: Revision?,
+        at timestamp: HybridTimestamp
+    )
+        throws(RecordReadFailure) -> HybridTimestamp
     {
-        let isFollowing = state.transfer.phase == .following
+        let isFollowing: Bool = first != nil
+        var newest = HybridTimestamp.zero
         if let point {
             if let fault = point.fault { throw .transfer(fault) }
             guard point.revision >= max(state.revision, point.skippedRevisions.end) else {
@@ -17,7 +24,7 @@ extension ShardWriter {
             throw .transfer("changes must state the revision that they reach")
         }
         var reader = ByteReader(rows)
-        var lowest = isFollowing ? state.revision.next : Revision.initial.next
+        var lowest: Revision = max(first ?? .none, Revision.initial.next)
         // The next free sub-revision of each revision in which one has been renumbered.
         var free: [Revision: UInt32] = [:]
         while reader.remaining > 0 {
@@ -45,8 +52,9 @@ extension ShardWriter {
             }
             version.subRevision = try subRevision(for: version, &free)
             try store(version, over: previous)
+            newest = max(newest, version.appliedAt)
         }
-        guard let point else { return }
+        guard let point else { return newest }
         state.revision = point.revision
         state.compactRevision = max(state.compactRevision, point.compactRevision)
         // The target's own backups hold its history too.
@@ -55,6 +63,7 @@ extension ShardWriter {
         let held = holds.filter { !$0.hasEnded(at: timestamp) }.map(\.revision)
         state.historyFloor = max(state.historyFloor, held.reduce(point.historyFloor ?? .none, min))
         state.skippedRevisions = point.skippedRevisions
+        return newest
     }
 
     private func store(_ version: RecordVersion, over previous: StoredRow?)

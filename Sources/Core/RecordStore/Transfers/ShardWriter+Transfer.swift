@@ -40,7 +40,9 @@ extension ShardWriter {
             (next.phase, next.cursor) = (.following, cursor)
         case (.copy(let rows, let cursor, let point), .loading) where isOwn,
             (.copy(let rows, let cursor, let point), .following) where isOwn:
-            try copy(rows, reaching: point, at: timestamp)
+            try copy(
+                rows, reaching: point, from: before.phase == .following ? state.revision.next : nil,
+                at: timestamp)
             next.cursor = cursor
             if point != nil { next.phase = .following }
         case (.open(let extras), .following) where isOwn:

@@ -16,6 +16,8 @@ package struct Partition: Sendable {
     package let caches: FHIRCaches
     /// The revisions at which its views read.
     var snapshot = PartitionSnapshot()
+    /// For the indexer, which also works in a standby.
+    var readsStandby: Bool = false
 
     /// The first partition also has the records that belong to no patient.
     package var isFirst: Bool { number == PartitionLayout.first }
@@ -75,7 +77,11 @@ package struct Partition: Sendable {
         if let index = db.witnessedIndex { return try await read(since: index, body) }
         let mustServe =
             linearizable && !whileClosed && (!isWholeBase || db.settings.isCalled)
-        let attempt: BriefRead = { reader throws(RecordReadFailure) in
+        // The indexer of each partition needs the first one's SearchParameters.
+        let readsStandby: Bool = readsStandby || db.access.work == .definitions
+        let attempt: BriefRead = { given throws(RecordReadFailure) in
+            var reader: RecordReader = given
+            reader.readsStandby = readsStandby
             if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
             do {
                 return (nil, try body(reader))

@@ -38,9 +38,10 @@ package struct FHIRIndexer: Sendable {
     }
 
     package init(records: any RecordService, settings: DatabaseSettings, logger: Logger) {
-        partition =
-            Database(records: records, settings: settings, for: .server(.indexing)).passingHolds
-            .replica
+        var own: Partition = Database(records: records, settings: settings, for: .server(.indexing))
+            .passingHolds.replica
+        own.readsStandby = true
+        partition = own
         self.logger = logger
     }
 
@@ -123,6 +124,10 @@ package struct FHIRIndexer: Sendable {
     }
 
     private func noteMarks(in reader: RecordReader) throws {
+        // A standby's holds and marks are its source's business until the promotion.
+        guard !reader.restoreProgress.isStandby else {
+            return marks.found.withLock { $0 = (false, false, false) }
+        }
         report(hasClosedCopy: try reader.isServing && reader.hasClosedCopy())
         try partition.caches.noteHoldMarker(in: reader)
         let hasHolds: Bool = partition.caches.hasHolds
@@ -181,7 +186,10 @@ package struct FHIRIndexer: Sendable {
                     $0, zone: partition.db.settings.zone, recordsMax: recordsMax)
         }
         guard let command else {
-            if status.isLeader, partition.caches.hasHolds {
+            if status.isLeader, partition.caches.hasHolds,
+                try await partition.withReader(
+                    linearizable: false, { (!$0.restoreProgress.isStandby, 0) })
+            {
                 if marks.found.withLock({ $0.arePending }) {
                     try await partition.finishLists(olderThan: listingDelay)
                 }

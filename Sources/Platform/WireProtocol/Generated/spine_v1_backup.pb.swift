@@ -152,6 +152,16 @@ package nonisolated struct Spine_V1_BackupStatus: @unchecked Sendable {
   /// Clears the value of `documents`. Subsequent reads from it will return its default value.
   package mutating func clearDocuments() {_uniqueStorage()._documents = nil}
 
+  /// Not set unless the cluster is a standby.
+  package var standby: Spine_V1_StandbyPosition {
+    get {_storage._standby ?? Spine_V1_StandbyPosition()}
+    set {_uniqueStorage()._standby = newValue}
+  }
+  /// Returns true if `standby` has been explicitly set.
+  package var hasStandby: Bool {_storage._standby != nil}
+  /// Clears the value of `standby`. Subsequent reads from it will return its default value.
+  package mutating func clearStandby() {_uniqueStorage()._standby = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -450,7 +460,7 @@ nonisolated extension Spine_V1_BackupSettings: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}signer\0\u{3}now_us\0\u{3}last_point_sequence\0\u{3}last_point_us\0\u{3}archived_through_us\0\u{1}alarm\0\u{1}paused\0\u{3}awaits_release\0\u{1}archiver\0\u{3}last_differential_us\0\u{1}documents\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}signer\0\u{3}now_us\0\u{3}last_point_sequence\0\u{3}last_point_us\0\u{3}archived_through_us\0\u{1}alarm\0\u{1}paused\0\u{3}awaits_release\0\u{1}archiver\0\u{3}last_differential_us\0\u{1}documents\0\u{1}standby\0")
 
   fileprivate class _StorageClass {
     var _settings: Spine_V1_BackupSettings? = nil
@@ -465,6 +475,7 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
     var _archiver: UInt64 = 0
     var _lastDifferentialUs: UInt64 = 0
     var _documents: Spine_V1_DocumentReport? = nil
+    var _standby: Spine_V1_StandbyPosition? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -487,6 +498,7 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
       _archiver = source._archiver
       _lastDifferentialUs = source._lastDifferentialUs
       _documents = source._documents
+      _standby = source._standby
     }
   }
 
@@ -517,6 +529,7 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
         case 10: try { try decoder.decodeSingularUInt64Field(value: &_storage._archiver) }()
         case 11: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastDifferentialUs) }()
         case 12: try { try decoder.decodeSingularMessageField(value: &_storage._documents) }()
+        case 13: try { try decoder.decodeSingularMessageField(value: &_storage._standby) }()
         default: break
         }
       }
@@ -565,6 +578,9 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
       try { if let v = _storage._documents {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
       } }()
+      try { if let v = _storage._standby {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -586,6 +602,7 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
         if _storage._archiver != rhs_storage._archiver {return false}
         if _storage._lastDifferentialUs != rhs_storage._lastDifferentialUs {return false}
         if _storage._documents != rhs_storage._documents {return false}
+        if _storage._standby != rhs_storage._standby {return false}
         return true
       }
       if !storagesAreEqual {return false}

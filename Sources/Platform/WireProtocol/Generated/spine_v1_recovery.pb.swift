@@ -415,6 +415,199 @@ package nonisolated struct Spine_V1_RestoreStatus: Sendable {
   /// The keyspace's revision right after the restore; 0 until the restore is active.
   package var resumedRevision: UInt64 = 0
 
+  /// Of a standby's group: a StandbyCursor.
+  package var cursor: Data = Data()
+
+  package var revision: UInt64 = 0
+
+  /// When the newest restored version was applied at its source, in microseconds since 1970.
+  package var newestUs: UInt64 = 0
+
+  /// Of a standby's group: its applied index while records await the search index; otherwise 0.
+  package var indexingAt: UInt64 = 0
+
+  /// Its records can no longer change: it is fenced or closed, and has no unfinished transaction.
+  package var stopped: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_FollowRestoreRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var keyspace: String = String()
+
+  package var restoreID: String = String()
+
+  /// As in the command (docs/formats/standby.md).
+  package var step: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_ShapeStandbyRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Always `default`, whose members know whether the cluster is a standby.
+  package var keyspace: String = String()
+
+  package var name: String = String()
+
+  /// 0 deletes the keyspace.
+  package var replicas: UInt32 = 0
+
+  /// As in CreateKeyspaceRequest.
+  package var shardMap: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_StepDownRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var keyspace: String = String()
+
+  package var step: Spine_V1_StepDownRequest.Step = .permit
+
+  /// For DEMOTE.
+  package var restoreID: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated enum Step: SwiftProtobuf.Enum, Swift.CaseIterable {
+    package typealias RawValue = Int
+
+    /// Allows the other steps for a day. Only this one needs a second person's approval.
+    case permit // = 0
+    case fence // = 1
+    case release // = 2
+    case demote // = 3
+
+    /// Withdraws the permit.
+    case end // = 4
+    case UNRECOGNIZED(Int)
+
+    package init() {
+      self = .permit
+    }
+
+    package init?(rawValue: Int) {
+      switch rawValue {
+      case 0: self = .permit
+      case 1: self = .fence
+      case 2: self = .release
+      case 3: self = .demote
+      case 4: self = .end
+      default: self = .UNRECOGNIZED(rawValue)
+      }
+    }
+
+    package var rawValue: Int {
+      switch self {
+      case .permit: return 0
+      case .fence: return 1
+      case .release: return 2
+      case .demote: return 3
+      case .end: return 4
+      case .UNRECOGNIZED(let i): return i
+      }
+    }
+
+    // The compiler won't synthesize support with the UNRECOGNIZED case.
+    package static let allCases: [Spine_V1_StepDownRequest.Step] = [
+      .permit,
+      .fence,
+      .release,
+      .demote,
+      .end,
+    ]
+
+  }
+
+  package init() {}
+}
+
+/// What a follower stores in each group of a standby.
+package nonisolated struct Spine_V1_StandbyCursor: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Counts the group's steps.
+  package var step: UInt64 = 0
+
+  /// The group whose revisions it has, as manifests name it. Empty while it must be loaded.
+  package var identity: String = String()
+
+  /// The promotion whose last changes and holds it has. It follows no further.
+  package var finished: String = String()
+
+  /// Only in keyspace `default`.
+  package var position: Spine_V1_StandbyPosition {
+    get {_position ?? Spine_V1_StandbyPosition()}
+    set {_position = newValue}
+  }
+  /// Returns true if `position` has been explicitly set.
+  package var hasPosition: Bool {self._position != nil}
+  /// Clears the value of `position`. Subsequent reads from it will return its default value.
+  package mutating func clearPosition() {self._position = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _position: Spine_V1_StandbyPosition? = nil
+}
+
+/// Times are microseconds since 1970, or 0 for never.
+package nonisolated struct Spine_V1_StandbyPosition: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The primary's repository, and the standby's own copy of it.
+  package var source: String = String()
+
+  package var copy: String = String()
+
+  package var delaySeconds: Int64 = 0
+
+  /// Every write acknowledged before this time has been applied.
+  package var throughUs: UInt64 = 0
+
+  /// The same for the copy.
+  package var fetchedUs: UInt64 = 0
+
+  /// No earlier manifest has changes that a loaded group lacks.
+  package var firstSequence: UInt64 = 0
+
+  /// Nothing of a later manifest has been applied.
+  package var lastSequence: UInt64 = 0
+
+  package var lastSha256: String = String()
+
+  /// Why the follower's last attempt failed; empty if it did not.
+  package var failure: String = String()
+
+  /// Names the target of a promotion that has begun: a time, or else a manifest.
+  package var promotion: String = String()
+
+  package var promotionUs: UInt64 = 0
+
+  package var promotionSequence: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1172,7 +1365,7 @@ nonisolated extension Spine_V1_RestoreStatusRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{c}\u{7}\u{1}\u{c}\u{8}\u{1}\u{c}\u{9}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{2}\u{4}cursor\0\u{1}revision\0\u{3}newest_us\0\u{3}indexing_at\0\u{1}stopped\0\u{c}\u{7}\u{1}\u{c}\u{8}\u{1}\u{c}\u{9}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1186,6 +1379,11 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.rowCount) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.resumedRevision) }()
+      case 10: try { try decoder.decodeSingularBytesField(value: &self.cursor) }()
+      case 11: try { try decoder.decodeSingularUInt64Field(value: &self.revision) }()
+      case 12: try { try decoder.decodeSingularUInt64Field(value: &self.newestUs) }()
+      case 13: try { try decoder.decodeSingularUInt64Field(value: &self.indexingAt) }()
+      case 14: try { try decoder.decodeSingularBoolField(value: &self.stopped) }()
       default: break
       }
     }
@@ -1210,6 +1408,21 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if self.resumedRevision != 0 {
       try visitor.visitSingularUInt64Field(value: self.resumedRevision, fieldNumber: 6)
     }
+    if !self.cursor.isEmpty {
+      try visitor.visitSingularBytesField(value: self.cursor, fieldNumber: 10)
+    }
+    if self.revision != 0 {
+      try visitor.visitSingularUInt64Field(value: self.revision, fieldNumber: 11)
+    }
+    if self.newestUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.newestUs, fieldNumber: 12)
+    }
+    if self.indexingAt != 0 {
+      try visitor.visitSingularUInt64Field(value: self.indexingAt, fieldNumber: 13)
+    }
+    if self.stopped != false {
+      try visitor.visitSingularBoolField(value: self.stopped, fieldNumber: 14)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1220,6 +1433,274 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs.rowCount != rhs.rowCount {return false}
     if lhs.restoreID != rhs.restoreID {return false}
     if lhs.resumedRevision != rhs.resumedRevision {return false}
+    if lhs.cursor != rhs.cursor {return false}
+    if lhs.revision != rhs.revision {return false}
+    if lhs.newestUs != rhs.newestUs {return false}
+    if lhs.indexingAt != rhs.indexingAt {return false}
+    if lhs.stopped != rhs.stopped {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_FollowRestoreRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".FollowRestoreRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}step\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.step) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.keyspace.isEmpty {
+      try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
+    }
+    if !self.restoreID.isEmpty {
+      try visitor.visitSingularStringField(value: self.restoreID, fieldNumber: 2)
+    }
+    if !self.step.isEmpty {
+      try visitor.visitSingularBytesField(value: self.step, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_FollowRestoreRequest, rhs: Spine_V1_FollowRestoreRequest) -> Bool {
+    if lhs.keyspace != rhs.keyspace {return false}
+    if lhs.restoreID != rhs.restoreID {return false}
+    if lhs.step != rhs.step {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_ShapeStandbyRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ShapeStandbyRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}name\0\u{1}replicas\0\u{3}shard_map\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.replicas) }()
+      case 4: try { try decoder.decodeSingularBytesField(value: &self.shardMap) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.keyspace.isEmpty {
+      try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if self.replicas != 0 {
+      try visitor.visitSingularUInt32Field(value: self.replicas, fieldNumber: 3)
+    }
+    if !self.shardMap.isEmpty {
+      try visitor.visitSingularBytesField(value: self.shardMap, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_ShapeStandbyRequest, rhs: Spine_V1_ShapeStandbyRequest) -> Bool {
+    if lhs.keyspace != rhs.keyspace {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.replicas != rhs.replicas {return false}
+    if lhs.shardMap != rhs.shardMap {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_StepDownRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".StepDownRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}step\0\u{3}restore_id\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.step) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.keyspace.isEmpty {
+      try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
+    }
+    if self.step != .permit {
+      try visitor.visitSingularEnumField(value: self.step, fieldNumber: 2)
+    }
+    if !self.restoreID.isEmpty {
+      try visitor.visitSingularStringField(value: self.restoreID, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_StepDownRequest, rhs: Spine_V1_StepDownRequest) -> Bool {
+    if lhs.keyspace != rhs.keyspace {return false}
+    if lhs.step != rhs.step {return false}
+    if lhs.restoreID != rhs.restoreID {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_StepDownRequest.Step: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0PERMIT\0\u{1}FENCE\0\u{1}RELEASE\0\u{1}DEMOTE\0\u{1}END\0")
+}
+
+nonisolated extension Spine_V1_StandbyCursor: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".StandbyCursor"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}step\0\u{1}identity\0\u{1}finished\0\u{1}position\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.step) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.identity) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.finished) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._position) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.step != 0 {
+      try visitor.visitSingularUInt64Field(value: self.step, fieldNumber: 1)
+    }
+    if !self.identity.isEmpty {
+      try visitor.visitSingularStringField(value: self.identity, fieldNumber: 2)
+    }
+    if !self.finished.isEmpty {
+      try visitor.visitSingularStringField(value: self.finished, fieldNumber: 3)
+    }
+    try { if let v = self._position {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_StandbyCursor, rhs: Spine_V1_StandbyCursor) -> Bool {
+    if lhs.step != rhs.step {return false}
+    if lhs.identity != rhs.identity {return false}
+    if lhs.finished != rhs.finished {return false}
+    if lhs._position != rhs._position {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_StandbyPosition: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".StandbyPosition"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}source\0\u{1}copy\0\u{3}delay_seconds\0\u{3}through_us\0\u{3}fetched_us\0\u{3}first_sequence\0\u{3}last_sequence\0\u{3}last_sha256\0\u{1}failure\0\u{1}promotion\0\u{3}promotion_us\0\u{3}promotion_sequence\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.source) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.copy) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.delaySeconds) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.throughUs) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.fetchedUs) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.firstSequence) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.lastSequence) }()
+      case 8: try { try decoder.decodeSingularStringField(value: &self.lastSha256) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self.failure) }()
+      case 10: try { try decoder.decodeSingularStringField(value: &self.promotion) }()
+      case 11: try { try decoder.decodeSingularUInt64Field(value: &self.promotionUs) }()
+      case 12: try { try decoder.decodeSingularUInt64Field(value: &self.promotionSequence) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.source.isEmpty {
+      try visitor.visitSingularStringField(value: self.source, fieldNumber: 1)
+    }
+    if !self.copy.isEmpty {
+      try visitor.visitSingularStringField(value: self.copy, fieldNumber: 2)
+    }
+    if self.delaySeconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.delaySeconds, fieldNumber: 3)
+    }
+    if self.throughUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.throughUs, fieldNumber: 4)
+    }
+    if self.fetchedUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fetchedUs, fieldNumber: 5)
+    }
+    if self.firstSequence != 0 {
+      try visitor.visitSingularUInt64Field(value: self.firstSequence, fieldNumber: 6)
+    }
+    if self.lastSequence != 0 {
+      try visitor.visitSingularUInt64Field(value: self.lastSequence, fieldNumber: 7)
+    }
+    if !self.lastSha256.isEmpty {
+      try visitor.visitSingularStringField(value: self.lastSha256, fieldNumber: 8)
+    }
+    if !self.failure.isEmpty {
+      try visitor.visitSingularStringField(value: self.failure, fieldNumber: 9)
+    }
+    if !self.promotion.isEmpty {
+      try visitor.visitSingularStringField(value: self.promotion, fieldNumber: 10)
+    }
+    if self.promotionUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.promotionUs, fieldNumber: 11)
+    }
+    if self.promotionSequence != 0 {
+      try visitor.visitSingularUInt64Field(value: self.promotionSequence, fieldNumber: 12)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_StandbyPosition, rhs: Spine_V1_StandbyPosition) -> Bool {
+    if lhs.source != rhs.source {return false}
+    if lhs.copy != rhs.copy {return false}
+    if lhs.delaySeconds != rhs.delaySeconds {return false}
+    if lhs.throughUs != rhs.throughUs {return false}
+    if lhs.fetchedUs != rhs.fetchedUs {return false}
+    if lhs.firstSequence != rhs.firstSequence {return false}
+    if lhs.lastSequence != rhs.lastSequence {return false}
+    if lhs.lastSha256 != rhs.lastSha256 {return false}
+    if lhs.failure != rhs.failure {return false}
+    if lhs.promotion != rhs.promotion {return false}
+    if lhs.promotionUs != rhs.promotionUs {return false}
+    if lhs.promotionSequence != rhs.promotionSequence {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

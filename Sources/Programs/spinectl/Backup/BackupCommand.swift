@@ -69,9 +69,11 @@ struct BackupCommand: AsyncParsableCommand {
         var alarm: String?
         var paused: Bool
         var awaitsRelease: Bool
+        var standby: Bool
 
         init(_ wire: Spine_V1_BackupStatus) {
             (enabled, paused, awaitsRelease) = (wire.hasSettings, wire.paused, wire.awaitsRelease)
+            standby = wire.hasStandby
             signer = wire.signer.isEmpty ? nil : wire.signer
             guard enabled else { return }
             func span(_ seconds: Int64) -> String { "\(TimeSpan(duration: .seconds(seconds)))" }
@@ -121,9 +123,10 @@ struct BackupCommand: AsyncParsableCommand {
                 ("last point", aged(lastPointTime, pointAgeSeconds)),
                 ("last differential", lastDifferentialTime?.description),
                 ("archived through", aged(archivedThrough, archiveAgeSeconds)), ("ALARM", alarm),
+                ("standby", standby ? "its backups start with its promotion" : nil),
                 (
                     "restored",
-                    awaitsRelease || paused
+                    (awaitsRelease || paused) && !standby
                         ? "Subscriptions or archiving are off until `spinectl backup release`"
                         : nil
                 ),

@@ -1,7 +1,9 @@
 import ArgumentParser
 import Diagnosis
 import OperatorTools
+import Primitives
 import SpineClient
+import WireProtocol
 
 /// RPC: `etcdserverpb.Maintenance/Status`, at every endpoint, then one linearizable read. Exits with 1
 /// when an endpoint does not respond or has no leader, or when the keyspace has no quorum.
@@ -27,6 +29,7 @@ struct StatusCommand: AsyncParsableCommand {
         var bytes: Int64?
         var authentication: Bool?
         var flags: [String]?
+        var standby: StandbyState?
     }
 
     func run() async throws {
@@ -37,6 +40,11 @@ struct StatusCommand: AsyncParsableCommand {
             let statuses = await client.status()
             let isAnyUp = statuses.contains { (try? $0.status.get()) != nil }
             let isSecured = isAnyUp ? try? await client.isAuthenticationEnabled() : nil
+            // Any user may ask for the status, and only a monitor for that of the backups.
+            let backups: Spine_V1_BackupStatus? = isAnyUp ? try? await client.backupStatus() : nil
+            let standby: StandbyState? = backups.flatMap {
+                $0.hasStandby ? StandbyState($0.standby, at: UTCTime(microseconds: $0.nowUs)) : nil
+            }
             for (url, (endpoint, status)) in zip(urls, statuses) {
                 switch status {
                 case .success(let node):
@@ -53,7 +61,7 @@ struct StatusCommand: AsyncParsableCommand {
                             leader: node.isLeader, term: node.raftTerm, index: node.raftIndex,
                             applied: node.raftAppliedIndex, revision: node.revision,
                             bytes: node.databaseBytes, authentication: isSecured,
-                            flags: flags.value??.names))
+                            flags: flags.value??.names, standby: standby))
                 case .failure(let error) where error.code == .refused && !isAnyUp: throw error
                 case .failure(let error):
                     rows.append(Row(endpoint: endpoint, error: error.message))
@@ -74,7 +82,7 @@ struct StatusCommand: AsyncParsableCommand {
                         row.flags.map { $0.isEmpty ? "none" : $0.joined(separator: ",") }
                             ?? "unknown",
                     ]
-                }, json: rows)
+                } + (standby.map { [[$0.description]] } ?? []), json: rows)
             if isSecured == false {
                 let isOpen: Bool = rows.contains {
                     $0.error == nil && $0.flags?.contains("--insecure") != false
@@ -85,7 +93,7 @@ struct StatusCommand: AsyncParsableCommand {
                 )
             }
             let nodes = statuses.compactMap { try? $0.status.get() }
-            if let problem = await Self.quorumProblem(nodes, client) {
+            if let problem = await Self.quorumProblem(nodes, standby == nil ? client : nil) {
                 throw refusal(problem)
             }
             if nodes.count < statuses.count { throw ExitCode(1) }
@@ -93,7 +101,9 @@ struct StatusCommand: AsyncParsableCommand {
     }
 
     /// - Parameter nodes: the endpoints that responded.
-    private static func quorumProblem(_ nodes: [NodeStatus], _ client: SpineClient) async -> String?
+    /// - Parameter client: nil for a standby, which serves no reads.
+    private static func quorumProblem(_ nodes: [NodeStatus], _ client: SpineClient?) async
+        -> String?
     {
         guard !nodes.isEmpty else { return nil }
         let leaderless = nodes.filter { $0.leader == 0 }.map(\.endpoint)
@@ -105,11 +115,12 @@ struct StatusCommand: AsyncParsableCommand {
         var options = GetOptions()
         options.countOnly = true
         do throws(SpineError) {
-            _ = try await client.get(.key("health"), options)
+            _ = try await client?.get(.key("health"), options)
             return nil
         } catch {
             // A refusal, such as during a restore, says nothing against the quorum.
-            return error.code == .refused ? nil : "no quorum confirmed a read: \(error)"
+            return error.code == .refused || error.cause == .closed
+                ? nil : "no quorum confirmed a read: \(error)"
         }
     }
 }

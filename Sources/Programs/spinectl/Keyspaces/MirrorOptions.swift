@@ -109,27 +109,15 @@ struct MirrorOptions: ParsableArguments {
     }
 
     private func sourceClient(keyspace: String) throws -> SpineClient {
-        let selection = try ContextSelection.select(named: fromContext, hasAddress: true)
-        guard let endpoints = try from ?? selection?.required(.endpoints, or: "--from") else {
+        guard namesSource else {
             throw ValidationError("name the source with --from or --from-context")
         }
-        func value(_ option: String?, _ field: ClusterContext.Field) -> String? {
-            option ?? selection?.context[field]
-        }
-        var settings = SpineClient.Settings()
-        settings.timeout = .milliseconds(Int64(connection.timeout * 1000))
-        settings.credentials = try value(fromCredentials, .credentials).map {
-            try SpineClient.Credentials(file: $0)
-        }
-        let security = SpineClient.Security(
-            authorities: value(fromCacert, .cacert), certificate: value(fromCert, .cert),
-            key: value(fromKey, .key))
-        if security.authorities != nil || security.certificate != nil {
-            settings.security = security
-        }
-        return try SpineClient(
-            endpoints: endpoints.split(separator: ",").map(String.init), keyspace: keyspace,
-            settings: settings)
+        return try connection.client(
+            ofContext: fromContext, keyspace: keyspace,
+            overriding: [
+                .endpoints: from, .credentials: fromCredentials, .cacert: fromCacert,
+                .cert: fromCert, .key: fromKey,
+            ])
     }
 
     func run(_ body: @escaping @Sendable (Sides) throws -> Void) async throws {

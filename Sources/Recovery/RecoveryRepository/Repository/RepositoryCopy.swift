@@ -44,9 +44,11 @@ package struct RepositoryCopy: Sendable {
     }
 
     /// - Parameter repairs: go through the manifests that the copy has too, and add what they lack.
+    /// - Parameter copiesOthers: false leaves the catalogue and the audit log, whose listing is long, to a later run.
     package init(
         from source: any ObjectStore, to writer: ChainWriter, trust: Trust,
-        lockMode: ObjectLock.Mode?, now: UTCTime, repairs: Bool = false, workspace: Workspace
+        lockMode: ObjectLock.Mode?, now: UTCTime, repairs: Bool = false, copiesOthers: Bool = true,
+        workspace: Workspace
     ) async throws {
         (self.source, target, self.lockMode, self.now) = (source, writer.store, lockMode, now)
         self.workspace = workspace
@@ -96,7 +98,7 @@ package struct RepositoryCopy: Sendable {
             }
             (manifests, last) = (manifests + 1, listed.sequence)
         }
-        try await copyOthers(trust, through: last)
+        if copiesOthers { try await copyOthers(trust, through: last) }
     }
 
     /// Only that of the manifest's own key: the copy's timestamps could not tell a forged one apart.

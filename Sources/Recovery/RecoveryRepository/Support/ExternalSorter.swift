@@ -48,7 +48,7 @@ package final class ExternalSorter: @unchecked Sendable {
         count += slots.count - before
     }
 
-    /// Reads all entries added so far, in order. It may be called again.
+    /// Reads all entries added so far, in order. It may be called again, and then by several tasks at once.
     package func cursor() throws -> Cursor { try Self.cursor(merging: [self]) }
 
     /// Equal keys of different sorters come in any order.
@@ -56,7 +56,7 @@ package final class ExternalSorter: @unchecked Sendable {
         try Cursor(
             sorters.flatMap { sorter in
                 try sorter.spill()
-                (sorter.arena, sorter.slots) = (PackedRows(), [])
+                if sorter.slots.capacity > 0 { (sorter.arena, sorter.slots) = (PackedRows(), []) }
                 return (sorter.mergedRuns + sorter.runs).map { (sorter.file, $0) }
             })
     }

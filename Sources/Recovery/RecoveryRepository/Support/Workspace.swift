@@ -27,6 +27,9 @@ package final class Workspace: Sendable {
         }
     }
 
+    /// For a program that repeats short work: the time before now does not count.
+    package func restartProgress() { lastProgress.withLock { $0 = .now } }
+
     /// Prints at most one line every two seconds, and none for work that takes less.
     package func progress(
         _ activity: @autoclosure () -> String, _ done: some BinaryInteger,

@@ -117,7 +117,7 @@ package final class ChainSource: RestoreSource {
             var segment = try await Opened(entry, chain, identities)
             let groups = segment.manifest.keyspaces.filter {
                 names.contains(String($0.name.prefix { $0 != "." }))
-                    && !unwanted.contains($0.identity)
+                    && !unwanted.contains($0.identity) && !plan.skips($0)
             }
             for pack in groups.flatMap(\.packs)
             where entry.uncompressedBytes <= Self.prefetchedBytesMax {
@@ -156,7 +156,9 @@ package final class ChainSource: RestoreSource {
                 throw BackupProblem(.malformed, "the archive does not lead to shard \(part.name)")
             }
             workspace.progress("counting the versions of the keyspaces", index, of: parts.count)
-            try await group.finish(counts: !plan.keepsErased)
+            let loaded: Revision? = plan.loaded[part.identity]
+            group.keyspace.point.revision = max(group.keyspace.point.revision, loaded ?? .none)
+            try await group.finish(counts: !plan.keepsErased && loaded == nil)
             group.keyspace.replicas = try plan.replicas(of: part)
             if let bytes = stating.splitBytes?[part.family],
                 bytes == 0 || bytes >= ShardMap.splitBytesMin
@@ -287,6 +289,14 @@ package final class ChainSource: RestoreSource {
             throw BackupProblem(.missing, "the backup holds no keyspace \(keyspace)")
         }
         return try groups[index].rows(skippingThrough: key)
+    }
+
+    package func changes(of keyspace: KeyspaceID, after revision: Revision) throws -> any RowStream
+    {
+        guard let index = keyspaces.firstIndex(where: { $0.id == keyspace }) else {
+            throw BackupProblem(.missing, "the backup holds no keyspace \(keyspace)")
+        }
+        return try groups[index].changes(after: revision)
     }
 
     /// - Parameter index: of `keyspaces`.

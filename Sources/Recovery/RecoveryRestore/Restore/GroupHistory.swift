@@ -106,13 +106,21 @@ package final class GroupHistory {
                 .malformed, object: ChainManifest.key(segment.sequence),
                 "keyspace \(part.name) has a lease twice")
         }
+        let isSkipped: Bool = plan.skips(part)
+        if isSkipped {
+            keyspace.point.revision = max(keyspace.point.revision, Revision(part.revision))
+            // Its rows would name only some of these. A lease without keys just expires.
+            for lease in leases.values where !lease.isEnding {
+                leased[Bytes("\0\(lease.id)".utf8)] = lease
+            }
+        }
         var digest = LogicalDigest()
-        for pack in part.packs {
+        for pack in part.packs where !isSkipped {
             let piece = try await read(pack)
             digest.add(rows: piece[...])
             try take(piece, beyond: archived, plan, leases)
         }
-        guard digest == sealed.digest else {
+        guard digest == sealed.digest || isSkipped else {
             throw BackupProblem(
                 .digestMismatch, object: ChainManifest.key(segment.sequence),
                 "the rows of keyspace \(part.name) do not have its state digest")
@@ -243,6 +251,11 @@ package final class GroupHistory {
     /// - Parameter key: the stream may leave out some rows of the keys up to this one.
     func rows(skippingThrough key: Bytes? = nil) throws -> any RowStream {
         keyspace.kept(of: try rows(Reading(skipped: key)))
+    }
+
+    /// In key order. The recovery point must have none of them.
+    func changes(after revision: Revision) throws -> any RowStream {
+        KeptRows(keyspace.kept(of: try rows(Reading(after: .max)))) { $0.modRevision > revision }
     }
 
     /// At least the rows after a time. The recovery point is read only if it has one.

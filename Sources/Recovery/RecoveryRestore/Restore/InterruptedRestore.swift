@@ -22,6 +22,7 @@ package struct InterruptedRestore {
 
         /// A restore has left it out, and keeps it closed.
         var isLeftOut: Bool { state.restoreID == RestoreProgress.notRestoredID }
+        var isDeletedByAbort: Bool { isProvisional || state.isStandby && !isBuiltIn }
     }
 
     private static let emptyID = "opened empty"
@@ -90,7 +91,7 @@ package struct InterruptedRestore {
 
     /// The cluster does not record whether the restore or an operator has created these.
     package var createdKeyspaces: [String] {
-        Set(parts.filter { !$0.isBuiltIn && !$0.isProvisional }.map(\.keyspace)).sorted()
+        Set(parts.filter { !$0.isBuiltIn && !$0.isDeletedByAbort }.map(\.keyspace)).sorted()
     }
 
     func requireNoneServes(of abandoned: [Part]) throws(SpineError) {
@@ -121,7 +122,7 @@ package struct InterruptedRestore {
             order.insert(order.remove(at: first), at: 0)
         }
         for part in order
-        where !part.isProvisional || deleted.insert(part.keyspace).inserted {
+        where !part.isDeletedByAbort || deleted.insert(part.keyspace).inserted {
             _ = try await client.abortRestore(keyspace: part.name, restoreID: part.state.restoreID)
         }
     }

@@ -73,16 +73,16 @@ package struct Omission {
 extension RestoredKeyspace {
     /// - Parameter rows: as the backup has them.
     func kept(of rows: any RowStream) -> any RowStream {
-        omission.map { KeptRows(rows, without: $0) } ?? rows
+        omission.map { omission in KeptRows(rows) { !omission.contains($0) } } ?? rows
     }
 }
 
-private final class KeptRows: RowStream {
+final class KeptRows: RowStream {
     private let rows: any RowStream
-    private let omission: Omission
+    private let isKept: (RowView) -> Bool
 
-    init(_ rows: any RowStream, without omission: Omission) {
-        (self.rows, self.omission) = (rows, omission)
+    init(_ rows: any RowStream, where isKept: @escaping (RowView) -> Bool) {
+        (self.rows, self.isKept) = (rows, isKept)
     }
 
     func next() async throws -> Bytes? {
@@ -91,7 +91,7 @@ private final class KeptRows: RowStream {
             piece.reserveCapacity(rest.count)
             while !rest.isEmpty {
                 let row = try RowView(taking: &rest)
-                if !omission.contains(row) { piece += row.encoded }
+                if isKept(row) { piece += row.encoded }
             }
         }
         return piece.isEmpty ? nil : piece

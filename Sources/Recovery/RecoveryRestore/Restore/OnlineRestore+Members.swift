@@ -9,7 +9,7 @@ import WireProtocol
 /// An online restore whose rows are read by one `spinectl` for each member (docs/decisions/0045-restores-at-scale.md).
 package struct SharedRestore {
     /// Names the target without reading its rows, which no member does for all groups.
-    let id: String
+    package let id: String
     package let groups: [String]
 
     /// - Parameter holds: identifies the holds that the restore adds.

@@ -38,6 +38,8 @@ package final class OnlineRestore {
     package var allowsOtherTimeZone = false
     /// The users of tokens to lock before any keyspace opens.
     package var lockedSubjects: [String] = []
+    /// A standby's own users of these names are locked, since it may have had them for as long as its primary.
+    package var lockedUsers: [String] = []
     /// When the first of the `first` keyspaces opened.
     package private(set) var firstService: ContinuousClock.Instant?
     var id: String { shared?.id ?? source.id }
@@ -273,6 +275,13 @@ package final class OnlineRestore {
             others.removeAll { !ids.contains($0.state.restoreID) }
         }
         guard let first = others.first else { return }
+        guard discardsInterrupted || !first.state.isStandby else {
+            throw SpineError(
+                code: .refused,
+                message:
+                    "this cluster is a standby; use `spinectl standby promote` or `spinectl recover`; nothing was done"
+            )
+        }
         guard discardsInterrupted else {
             throw SpineError(
                 code: .refused,
@@ -343,6 +352,7 @@ package final class OnlineRestore {
         guard isStored else { return }
         if isSecured {
             try await client.restorePolicy(policy.encoded, rootPassword: nil)
+            if source is StandbySource { try await client.lock(users: lockedUsers, workspace) }
         } else if let root {
             try await client.restorePolicy(
                 policy.encoded, rootPassword: root.administrator.password)
@@ -352,7 +362,7 @@ package final class OnlineRestore {
     }
 
     /// The restored cluster has an identity of its own, so that nodes of the attacked one can never join it.
-    private func refuseSource() async throws {
+    func refuseSource() async throws {
         for case (_, .success(let node)) in await client.status()
         where node.clusterID == source.cluster?.rawValue {
             throw SpineError(
@@ -425,7 +435,7 @@ package final class OnlineRestore {
         while try await checks.next() != nil {}
     }
 
-    private func begin(_ keyspace: RestoredKeyspace, isLeftOut: Bool = false)
+    func begin(_ keyspace: RestoredKeyspace, isLeftOut: Bool = false)
         async throws(SpineError)
     {
         // A built-in keyspace begins first, so a cluster that is not empty has refused by now.

@@ -22,6 +22,14 @@ package struct RestorePlan: Sendable {
     package var keepsErased = false
     /// Includes every archived version, also of transactions across groups that are archived only in part.
     package var allowsPartialTransactions = false
+    /// By `Chain.Part.identity`, the revisions that a standby has. Those groups are not counted.
+    var loaded: [String: Revision] = [:]
+    /// Nothing needs the rows of the `loaded` groups but their later changes.
+    var skipsLoaded: Bool = false
+
+    func skips(_ part: ChainManifest.Keyspace) -> Bool {
+        skipsLoaded && loaded[part.identity].map { Revision(part.revision) <= $0 } == true
+    }
 
     /// Its last manifest, if some groups are archived beyond `time` there, because another group's archive has stalled.
     package var stalledManifest: Chain.Entry? { segments.last.flatMap { $0.lag == nil ? nil : $0 } }

@@ -81,9 +81,16 @@ package protocol RestoreSource: AnyObject {
 
     /// - Parameter key: the stream may leave out some rows of the keys up to this one.
     func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
+    /// The rows that a standby at this revision lacks, in key order.
+    func changes(of keyspace: KeyspaceID, after revision: Revision) throws -> any RowStream
 }
 
 extension RestoreSource {
+    package func changes(of keyspace: KeyspaceID, after revision: Revision) throws -> any RowStream
+    {
+        KeptRows(try rows(of: keyspace, skippingThrough: nil)) { $0.modRevision > revision }
+    }
+
     /// Of the sharded keyspaces, by name. They may have shards that the source lacks.
     package func shardMaps() throws(BackupProblem) -> [ShardMap] {
         let shards = Dictionary(grouping: keyspaces.filter(\.id.isShard), by: \.family)

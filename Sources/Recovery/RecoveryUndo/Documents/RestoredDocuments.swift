@@ -23,6 +23,8 @@ final class RestoredDocuments {
     /// The cluster is in use, and its own backups would miss documents that came after their rows. Otherwise the
     /// records come first, since they serve without the documents.
     private(set) var comeFirst = false
+    /// Of a standby, which has the documents of the other manifests.
+    var lacking: [Chain.Entry]?
     /// nil if there is nothing to copy.
     private var work: (source: any RestoreSource, bucket: DocumentBucket)?
     private var mark: StandingMark?
@@ -32,7 +34,7 @@ final class RestoredDocuments {
 
     var exist: Bool { work != nil }
 
-    private var entries: [Chain.Entry] { origin?.plan.manifestsToRestore ?? [] }
+    private var entries: [Chain.Entry] { lacking ?? origin?.plan.manifestsToRestore ?? [] }
 
     /// The bucket is the cluster's own, or else the one that `restore` names, or else the backup's.
     ///

@@ -162,4 +162,10 @@ package final class SourceWithHolds: RestoreSource {
         guard let holds = added[keyspace] else { return rows }
         return try MergedRows(rows, changes: try holds.cursor())
     }
+
+    package func changes(of keyspace: KeyspaceID, after revision: Revision) throws -> any RowStream
+    {
+        let rows: any RowStream = try source.changes(of: keyspace, after: revision)
+        return try added[keyspace].map { try MergedRows(rows, changes: try $0.cursor()) } ?? rows
+    }
 }

@@ -35,6 +35,11 @@ final class NewKeyspaces: RestoreSource {
         return try source.rows(of: keyspace, skippingThrough: key)
     }
 
+    func changes(of keyspace: KeyspaceID, after revision: Revision) throws -> any RowStream {
+        guard let source, !empty.contains(where: { $0.id == keyspace }) else { return NoRows() }
+        return try source.changes(of: keyspace, after: revision)
+    }
+
     /// The groups of the keyspaces that the archive's end has, and that a restore lacks.
     ///
     /// A keyspace that began with a load, a restore or a move is left out, because no replay can bring back those records.

@@ -29,7 +29,7 @@ package struct RestoreOperation {
         package let lostDocuments: [DocumentUse]
     }
 
-    private let target: RestoreTarget
+    var target: RestoreTarget
     private let name: String
     /// If false, `manifestSha256` chooses the moment.
     package var isTargetGiven = true
@@ -74,6 +74,8 @@ package struct RestoreOperation {
     var needsBucket = false
     /// The names of later keyspaces to create too; see `NewKeyspaces`.
     var newKeyspaces: [String] = []
+    /// A cluster that is a standby is rolled forward. Otherwise it is refused.
+    package var promotes: Bool = false
 
     /// - Parameter name: of the backup, for messages.
     package init(to target: RestoreTarget, named name: String) {
@@ -138,6 +140,7 @@ package struct RestoreOperation {
                     discardsInterrupted: discardsInterrupted, first: first, shared: shared,
                     workspace: workspace)
                 (restore.acceptsFinished, restore.lockedSubjects) = (acceptsFinished, subjects)
+                restore.lockedUsers = lockedActors?.filter { !Policy.isTokenSubject($0) } ?? []
                 restore.allowsUnencrypted = allowsUnencrypted
                 restore.allowsOtherTimeZone = allowsOtherTimeZone
                 guard member == nil else { return try await restore.loadShare() }
@@ -190,6 +193,11 @@ package struct RestoreOperation {
             )
         }
         let holds = try await laterHolds(plan, chain, identities, connection, workspace)
+        if promotes,
+            let source = try await promoting(plan, chain, holds, backups, connection, documents)
+        {
+            return (source, plan.time, nil, try await subjectsToLock(plan, backups))
+        }
         let shared =
             isByMembers || member != nil
             ? try SharedRestore(
@@ -211,6 +219,35 @@ package struct RestoreOperation {
             source, at: plan.time, holding: holds, groups: shared?.groups ?? [],
             workspace: workspace)
         return (held, plan.time, shared, subjects)
+    }
+
+    /// nil unless the cluster is a standby, or was promoted from one.
+    @inline(never) private func promoting(
+        _ given: RestorePlan, _ chain: Chain, _ holds: LaterHolds?, _ backups: BackupReader,
+        _ connection: any ClusterAccess, _ documents: RestoredDocuments
+    ) async throws -> (any RestoreSource)? {
+        try await connection.run(keyspace: "default") { client in
+            let (standby, workspace) = (
+                try await Standby(client, backups.workspace), backups.workspace
+            )
+            guard standby.exists else { return nil }
+            var plan: RestorePlan = given
+            let contents: String = try SharedRestore(
+                plan, only: nil, holds: holds.map { ($0.fingerprint, $0.idSuffix) }
+            ).id
+            documents.lacking = try await standby.beginPromotion(
+                to: &plan, in: chain, contents: contents, needsRows: holds != nil,
+                identities: backups.identities)
+            var source: any RestoreSource = try await addingNewKeyspaces(
+                to: ChainSource(
+                    plan, in: chain, identities: backups.identities, workspace: workspace), given,
+                backups)
+            if let holds {
+                source = try await SourceWithHolds(
+                    source, at: plan.time, holding: holds, workspace: workspace)
+            }
+            return try await standby.finishPromotion(of: source, contents: contents)
+        }
     }
 
     @inline(never) private func addingNewKeyspaces(

@@ -36,7 +36,7 @@ extension RecoveryPlan {
         var restore = RestoreOperation(to: .time(clean), named: repository)
         (restore.holding, restore.holdsUntil) = (HoldPolicy(excluding: unheld), until)
         // A run repeats a step that it has not recorded.
-        restore.acceptsFinished = true
+        (restore.acceptsFinished, restore.promotes) = (true, true)
         (restore.resolvesExclusions, restore.newKeyspaces) = (false, newKeyspaces ?? [])
         // The plan has recorded the operator's choice.
         restore.allowsUnencrypted = !needsEncryption

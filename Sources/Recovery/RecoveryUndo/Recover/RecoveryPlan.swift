@@ -170,7 +170,7 @@ package struct RecoveryPlan: Codable, Sendable {
     package var facts: [(name: String, values: [String])] {
         let action =
             method == .restore
-            ? "restore into the empty cluster \(cluster), and replay the later writes that are not excluded"
+            ? "restore into the empty cluster or standby \(cluster), and replay the later writes that are not excluded"
             : "revert the excluded writes in the running cluster \(cluster)"
         let excluded: [String] = rules.map { rule in
             let part: String = rule.element.map { "only the changes of \($0) in " } ?? ""

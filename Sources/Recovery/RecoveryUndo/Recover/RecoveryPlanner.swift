@@ -157,7 +157,7 @@ package struct RecoveryPlanner {
         _ = try SealedDetails(
             opening: try await chain.manifest(of: point), with: backups.identities)
         guard String(point.cluster, radix: 16) == cluster else {
-            try await target.requireEmpty()
+            try await target.requireEmpty(orFollowing: point.cluster)
             return .restore
         }
         guard backups.trust.trustedBefore == nil else {

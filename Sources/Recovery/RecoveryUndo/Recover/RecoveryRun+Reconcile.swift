@@ -79,7 +79,7 @@ extension RecoveryRun {
         let builder = try WorklistBuilder(
             in: directory, options: options, wanting: ids, scratch: workspace.scratch)
         let open = OpenRecords(scratch: workspace.scratch) { try builder.add($0) }
-        try await builder.addHolds(of: connection, to: open, workspace)
+        try await builder.addHolds(of: connection, by: plan, to: open, workspace)
         let account: Account = try await target.reading {
             try await reconciliation.check($0, reviews: reviews, csv: csv, open: open)
         }

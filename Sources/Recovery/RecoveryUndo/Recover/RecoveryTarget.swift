@@ -110,7 +110,11 @@ struct RecoveryTarget {
     }
 
     /// An early refusal. The restore itself checks every keyspace.
-    func requireEmpty() async throws {
+    func requireEmpty(orFollowing cluster: UInt64) async throws {
+        let first: RestoreState = try await ask {
+            try await $0.restoreState(keyspace: KeyspaceID.default.name)
+        }
+        if first.isStandby, first.restoreID == Standby.id(following: cluster) { return }
         for keyspace in [KeyspaceID.default, .fhir] {
             try await connection.run(keyspace: keyspace.name) { client in
                 let revision =
@@ -120,7 +124,7 @@ struct RecoveryTarget {
                 else {
                     throw BackupProblem(
                         .refused,
-                        "the cluster is neither the source of these backups nor empty (keyspace \(keyspace)); check --endpoints. If it was restored from them, omit --repository and give its own --signer, because its own backups have the restored history too"
+                        "the cluster is neither the source of these backups, nor its standby, nor empty (keyspace \(keyspace)); check --endpoints. If it was restored from them, omit --repository and give its own --signer, because its own backups have the restored history too"
                     )
                 }
             }

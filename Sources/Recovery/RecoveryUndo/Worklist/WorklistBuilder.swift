@@ -49,8 +49,11 @@ final class WorklistBuilder {
         return command(["recover", "check", path, option, item.id] + options)
     }
 
-    /// Reads the holds and marks of every base.
-    func addHolds(of cluster: any ClusterAccess, to open: OpenRecords, _ workspace: Workspace)
+    /// Counts the holds and marks of every base, and lists those of this incident.
+    func addHolds(
+        of cluster: any ClusterAccess, by plan: RecoveryPlan, to open: OpenRecords,
+        _ workspace: Workspace
+    )
         async throws
     {
         for base in try await HoldsOperation().bases(of: cluster, workspace) {
@@ -65,7 +68,10 @@ final class WorklistBuilder {
                             let hold = RecoveryHold(
                                 key: Bytes(stored.key), value: Bytes(stored.value))
                         else { continue }
-                        count(hold, in: base)
+                        // Another incident's worklist has the others, with their own clean values.
+                        let isOwn: Bool = hold.time >= plan.clean
+                        count(hold, in: base, isOwn: isOwn)
+                        guard isOwn else { continue }
                         try open.add(hold, in: base, partition: Int(page.found.partition))
                     }
                     workspace.progress("counting holds", holds + marks, of: 0)
@@ -74,14 +80,14 @@ final class WorklistBuilder {
         }
     }
 
-    private func count(_ hold: RecoveryHold, in base: KeyspaceID) {
+    private func count(_ hold: RecoveryHold, in base: KeyspaceID, isOwn: Bool) {
         guard hold.mark != nil else { return holds += 1 }
         marks += 1
         let (patient, record) = ([base.name, hold.resource].hashValue, hold.markedRecord.hashValue)
         if let known = markedRecords[patient] {
-            if known != record { markedRecords[patient] = .some(nil) }
+            if known != record || !isOwn { markedRecords[patient] = .some(nil) }
         } else if markedRecords.count < Self.patientsMax {
-            markedRecords[patient] = record
+            markedRecords[patient] = .some(isOwn ? record : nil)
         }
     }
 

@@ -39,7 +39,8 @@ extension BackupScheduler {
 
     /// The points come from the history of the progress record, and the rest is read in the background.
     package func overview(_ context: RequestContext) async throws -> BackupOverview {
-        let (records, status) = try await status(.linearizable, context)
+        var (records, status) = try await status(.linearizable, context)
+        if let position = try await store.standbyPosition { status.standby = position }
         guard let repository = records.settings?.repository, let signers = records.key?.signers
         else {
             return BackupOverview(status: status, points: [])

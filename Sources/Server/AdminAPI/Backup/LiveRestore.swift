@@ -41,7 +41,15 @@ struct LiveRestore {
     ///
     /// - Returns: false if it holds another restore.
     func abort(_ restoreID: String) async throws(EtcdError) -> Bool {
-        guard try await phase(of: restoreID) != .none else { return false }
+        let phase: RestoreProgress.Phase = try await phase(of: restoreID)
+        guard phase != .none else { return false }
+        // The other shards of a promotion that was interrupted may serve.
+        if phase != .active, restoreID.hasPrefix(RestoreProgress.standbyPrefix),
+            try await !hasOpened()
+        {
+            try await store.change(.delete(keyspace.whole), .system).get()
+            return true
+        }
         // The backups wait for it by now, and would wait for ever if it were emptied.
         guard origin == .restoring else {
             throw .precondition(
@@ -50,6 +58,17 @@ struct LiveRestore {
         }
         try await store.change(.endRestore(keyspace.whole, keeps: false), .system).get()
         return true
+    }
+
+    /// A promotion opens keyspace `default` first.
+    private func hasOpened() async throws(EtcdError) -> Bool {
+        guard store.location(of: .default) == .here else { return true }
+        guard
+            case .success(let progress) = await store.value(
+                .probe(linearizable: true), RequestContext.system.with(.default),
+                { $0.restoreProgress })
+        else { throw .noLeader }
+        return !progress.isStandby
     }
 
     private func phase(of restoreID: String) async throws(EtcdError) -> RestoreProgress.Phase {

@@ -1,6 +1,7 @@
 import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 import StoreAPI
 
 /// For components that keep state for each of this node's replicas. Nothing here reads the disk.
@@ -8,6 +9,11 @@ extension Node {
     /// The created keyspaces, as far as this node has applied group 0.
     package var createdKeyspaces: [KeyspaceID] {
         placements.membership.roster.allPlacements.filter { !$0.isDeleted }.map(\.keyspace)
+    }
+
+    /// nil without a replica.
+    package func restoreProgress(of keyspace: KeyspaceID) -> RestoreProgress? {
+        context.stores[keyspace.group]?.restoreProgress
     }
 
     /// The revision of group 0 from which this node knows the placements.

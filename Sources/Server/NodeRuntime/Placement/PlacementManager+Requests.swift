@@ -164,8 +164,13 @@ extension PlacementManager {
                 throw .precondition(
                     "keyspace \(old.keyspace) is being restored; its shards cannot change yet")
             }
+            // Only a standby gets shards that were no targets of a split or merge. It loads them from the archive.
+            let isLoaded: Bool = new.shards.contains {
+                !old.groups.contains(new.keyspace.shard($0.number))
+            }
             return try replacing(
-                old, with: new, allowsFewer: false, start: start, records)
+                old, with: new, allowsFewer: isLoaded, start: isLoaded ? (1, .restored) : start,
+                records)
         }
         return ([placement], records.writing(placement, addsReplicas: !placement.isDeleted))
     }

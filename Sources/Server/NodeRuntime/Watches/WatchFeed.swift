@@ -77,6 +77,8 @@ final class WatchFeed: Sendable {
 
 extension WatchFeed.Waiting {
     fileprivate mutating func add(_ next: ShardChanges, bytes more: Int, within room: Int) {
+        // A group that becomes a standby goes back to the first revision.
+        if let waiting = changes?.through, next.after < waiting { changes = nil }
         let isFirst: Bool = changes == nil
         var all: ShardChanges = changes.take() ?? next
         if !isFirst { all.append(next) }

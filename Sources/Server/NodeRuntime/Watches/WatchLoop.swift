@@ -54,6 +54,9 @@ final class WatchLoop {
         // First what was applied: a client that asks for a watcher after its write was acknowledged
         // must not be told of that write.
         for (group, changes) in feed.take() {
+            if changes.through == .initial, let refusal = standbyRefusal(of: group) {
+                take(.unreadable(group, refusal))
+            }
             shards[group]?.hub.applied(changes)
             gauges.events.add(changes.events.count)
         }
@@ -109,6 +112,7 @@ final class WatchLoop {
         guard let store = stores[group] else { preconditionFailure("no group \(group)") }
         // When that changes `unreadable` comes behind this.
         guard store.trust == .trusted else { return handler.end(.untrusted) }
+        if let refusal = standbyRefusal(of: group) { return handler.end(refusal) }
         if shards[group] == nil {
             feed.watch(group)
             epoch += 1
@@ -127,6 +131,12 @@ final class WatchLoop {
         streams[handler.id] = handler
         shards[group]!.hub.streamOpened(handler.id)
         if handler.needsLeader { leaders.add(handler.id, now: monotonicNanoseconds()) }
+    }
+
+    /// A watch would stay silent here while the other cluster takes writes.
+    private func standbyRefusal(of group: GroupID) -> NodeError? {
+        guard let progress = stores[group]?.restoreProgress, progress.isStandby else { return nil }
+        return .refused(.restoring(restoreID: progress.restoreID))
     }
 
     private func closed(_ id: WatchStreamID) {

@@ -18,10 +18,24 @@ const section = (id, title, hint, ...content) =>
 const command = (text) => h("code", {}, `spinectl ${text}`);
 
 function details(data) {
+  const ago = (moment) => `${duration((data.now - moment) / 1000)} ago`;
+  if (data.standby) {
+    const { appliedThrough, copiedThrough, delaySeconds, failure, source, copy } = data.standby;
+    return [
+      notice("info", "This cluster is a standby", ["It serves no records until ", command("standby promote"), "."]),
+      failure !== "" && notice("bad", "The follower has failed", failure),
+      h("div", { class: "panel" }, facts([
+        ["Writes applied through", appliedThrough ? ago(appliedThrough) : "nothing yet"],
+        ["Archive copied through", copiedThrough ? ago(copiedThrough) : "nothing yet"],
+        ["Delay", delaySeconds ? duration(delaySeconds) : "none"],
+        ["Primary's repository", source],
+        ["Own copy", copy],
+      ])),
+    ];
+  }
   if (!data.isEnabled) {
     return h("div", { class: "panel" }, h("p", {}, status("warn", "Backups are off")), muted("Turn them on with ", command("backup enable"), "."));
   }
-  const ago = (moment) => `${duration((data.now - moment) / 1000)} ago`;
   return [
     data.alarm !== "" && notice("bad", "Backups fail or are overdue", data.alarm),
     data.isPaused && notice("warn", "Paused after a restore", ["Resume them with ", command("backup release"), "."]),
