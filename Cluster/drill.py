@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-from lib import attack, auth, backups, documents, fhir, patients, processes, s3, second_incident
+from lib import attack, auth, backups, documents, fhir, patients, processes, s3, second_incident, site_loss
 from lib.backups import endpoints, now, wait_archived
 from lib.cluster import ClusterError
 from lib.forgery import Forgery
@@ -314,9 +314,16 @@ def play(options: argparse.Namespace, folder: Path) -> str:
     clean.kill()
     if not options.short:
         story.examine_backups(report["plan"]["clean"], began)
+        play_standby(options, folder)
     return (f"drill: ok  attacker {attacker}, honest writes {verdict.honest}, replayed {report['counts']['replayed']}, "
             f"for review {verdict.listed}, forged prescriptions reverted {len(forgery.forged)}, RTO {seconds:.1f} s, "
             f"repository {'S3 with Object Lock' if story.server else 'directory'}")
+
+
+def play_standby(options: argparse.Namespace, folder: Path) -> str:
+    numbers = itertools.count(1 if options.standby else 10)
+    return site_loss.play(folder / "sites", options.bin, 1 if options.short else 3, bool(s3.program()) and not options.directory,
+                          lambda text: say(f"{next(numbers)}. {text}"))
 
 
 def play_generated(options: argparse.Namespace, folder: Path) -> str:
@@ -359,11 +366,14 @@ def main() -> None:
     parser.add_argument("--method", choices=attack.METHODS, help="of the recovery from a generated attack (chosen by the seed)")
     parser.add_argument("--base", choices=["fhir", attack.PARTITIONED], help="of a generated attack (chosen by the seed)")
     parser.add_argument("--story", action="store_true", help="with --seed: repeat the fixed story that printed this seed")
+    parser.add_argument("--standby", action="store_true", help="play only the loss of a site, which --short leaves out")
     options = parser.parse_args()
+    if options.standby and (options.seed is not None or options.seconds or options.data or options.report_dir):
+        parser.error("--standby takes only --short and --directory")
     is_generated = options.seed is not None and not options.story
     if (options.seconds or options.data) if is_generated else (options.method or options.base):
         parser.error("--method and --base apply only to a generated attack, and --seconds and --data only to the fixed story")
-    if options.seed is None:
+    if options.seed is None and not options.standby:
         options.seed = random.randrange(1_000_000)
         say(f"The seed is {options.seed}. Repeat this drill with --story --seed {options.seed}.")
     if options.report_dir and options.report_dir.exists():
@@ -374,7 +384,10 @@ def main() -> None:
     processes.exit_on_signals()
     try:
         with processes.scratch() as folder:
-            result = (play_generated if is_generated else play)(options, Path(folder))
+            if options.standby:
+                result = f"drill: ok  {play_standby(options, Path(folder))}"
+            else:
+                result = (play_generated if is_generated else play)(options, Path(folder))
     except (ClusterError, TimeoutError, OSError) as error:
         sys.exit(f"drill: FAILED  {error}")
     say(result)

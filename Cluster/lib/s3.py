@@ -24,15 +24,19 @@ def program() -> str | None:
     return str(installed) if installed.exists() else shutil.which("minio")
 
 
+def new_credentials() -> dict[str, str]:
+    return {"AWS_ACCESS_KEY_ID": "administrator", "AWS_SECRET_ACCESS_KEY": secrets.token_hex(16)}
+
+
 class Server:
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, administrator: dict[str, str] | None = None) -> None:
         for name in [name for name in os.environ if name.startswith("AWS_")]:
             del os.environ[name]
         os.environ.update(ISOLATED)
         self.folder = folder
         self.port = free_base_port(1)
         self.endpoint = f"http://{HOST}:{self.port}"
-        self.administrator = {"AWS_ACCESS_KEY_ID": "administrator", "AWS_SECRET_ACCESS_KEY": secrets.token_hex(16)}
+        self.administrator = administrator or new_credentials()
         self.kms_key = "backups:" + base64.b64encode(secrets.token_bytes(32)).decode()
         self.start()
 

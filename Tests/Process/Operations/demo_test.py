@@ -120,3 +120,9 @@ def test_comparing_histories_notices_a_wrong_version(monkeypatch, source, restor
 def test_drill(binaries, tmp_path):
     result = run("drill.py", "--bin", binaries, "--short", "--report-dir", tmp_path / "report", stderr=subprocess.PIPE, text=True)
     assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.full
+def test_drill_of_a_standby(binaries):
+    result = run("drill.py", "--bin", binaries, "--short", "--standby", stderr=subprocess.PIPE, text=True)
+    assert result.returncode == 0 and "3. An attacker" in result.stdout and "drill: ok  promotion" in result.stdout, result

@@ -69,8 +69,8 @@ def resources(connections: Connections, node: Node, name: str) -> dict[str, Stor
     return eventually(f"the restored {name}", read)
 
 
-def check_bases(histories: dict[str, BaseHistory], connections: Connections, node: Node, moment: int) -> Iterator[str]:
-    """The member has no flag that binds a service to its base."""
+def check_bases(histories: dict[str, BaseHistory], connections: Connections, node: Node, moment: int, is_released: bool) -> Iterator[str]:
+    """The member has no flag that binds a service to its base. After a release, each Subscription gets a notice of the restore."""
     def status(url: str) -> int:
         mount, _, path = url.removeprefix("/").partition("/")
         server = connections.base(node, mount, REQUEST_SECONDS)
@@ -81,6 +81,9 @@ def check_bases(histories: dict[str, BaseHistory], connections: Connections, nod
 
     for name, history in histories.items():
         expected, found = history.state_at(moment), resources(connections, node, name)
+        for key in [key for key in found.keys() & expected.keys() if is_released and key.startswith("Subscription/")]:
+            if b"The base was restored to " in found[key].value and found[key].revision > expected[key].revision:
+                found[key] = expected[key]
         yield from (f"{key} in {name} differs from the source's" for key in sorted({*expected, *found} - history.removed_after(moment))
                     if expected.get(key) != found.get(key))
         urls = [f"{rx.TRACKER}/{quote(key.removeprefix(TASK).replace('.', '+'))}" for key in expected if key.startswith(TASK)][:3]

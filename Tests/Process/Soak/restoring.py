@@ -21,9 +21,12 @@ from .replaying import check_replay
 from .waiting import Failure, eventually
 from .world import World
 
+# Stands for the options of a restore, in messages.
+PROMOTED = ["by promotion"]
+
 
 def check_restores(world: World, chance: Random, count: int, first: int, last: int) -> Iterator[str]:
-    """Tries `--latest`, which must reach `last`, and `count` random times from `first` on. The last gets a replay."""
+    """Promotes the standby. Then tries `--latest`, which must reach `last`, and `count` random times from `first` on. The last gets a replay."""
     listing = Spinectl(world.binaries).json("backup", "list", "--all", *world.trust)
     (world.folder / "backup-list.json").write_text(json.dumps(listing, indent=1))
     periods = [(parse_time(period["from"]), parse_time(period["to"])) for period in listing["restorable"]]
@@ -34,10 +37,13 @@ def check_restores(world: World, chance: Random, count: int, first: int, last: i
     # Besides any time, the exact time of a change and the cut of a manifest are the likeliest to be wrong.
     changes = [change.time for history in world.histories for change in history.changes if first <= change.time <= periods[-1][1]]
     edges = [manifest.covered for manifest in manifests if first <= manifest.covered <= last]
-    moment, words = periods[-1][1], ["--latest"]
+    moment, words = periods[-1][1], PROMOTED
     while count >= 0:
-        restore = _restore(world, moment, words, replays=count == 0 and moment < last)
-        count -= 1
+        if words is PROMOTED:
+            restore = _examine(world, world.standby.cluster, moment, world.standby.promote(), is_latest=True, replays=False)
+        else:
+            restore = _restore(world, moment, words, replays=count == 0 and moment < last)
+            count -= 1
         if isinstance(restore, Restore):
             world.log(f"restored {' '.join(words)}: {sum(map(len, restore.keyspaces.values()))} records in {', '.join(restore.keyspaces)}")
             for name, expected in world.copies.items():
@@ -46,6 +52,9 @@ def check_restores(world: World, chance: Random, count: int, first: int, last: i
             yield from (f"restore {' '.join(words)}: {problem}" for problem in check_restore(world.histories, manifests, restore))
         else:
             yield f"restore {' '.join(words)} failed, although backup list calls that time restorable: {restore}"
+        if words is PROMOTED:
+            words = ["--latest"]
+            continue
         moment = chance.choice((chance.randint(first, last), chance.choice(changes), chance.choice(edges or changes)))
         words = ["--to-time", format_time(moment)]
 
@@ -67,6 +76,11 @@ def _restore(world: World, moment: int, words: list[str], replays: bool) -> Rest
     if result.returncode:
         raise Failure(f"restore {' '.join(words)} exited with {result.returncode}: {result.stderr[-2000:]}")
     cluster.start()
+    return _examine(world, cluster, moment, result.stderr, words == ["--latest"], replays)
+
+
+def _examine(world: World, cluster: SecuredCluster, moment: int, warnings: str, is_latest: bool, replays: bool) -> Restore:
+    """Kills the cluster."""
     try:
         cluster.wait_serving()
         for role in ("spine/eps.tracker", "spine/pds.worker"):
@@ -74,9 +88,9 @@ def _restore(world: World, moment: int, words: list[str], replays: bool) -> Rest
         connections = Connections(cluster, "root")
         names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection)
                  if row["name"] not in ("system", BALLAST, *NHS_BASES) and not row["name"].startswith("audit_")]
-        restore = Restore(moment, {name: contents(cluster, connections, name) for name in names}, result.stderr)
-        restore.problems += check_bases(world.nhs_histories, connections, cluster.nodes[0], moment)
-        if world.ballast and words == ["--latest"]:
+        restore = Restore(moment, {name: contents(cluster, connections, name) for name in names}, warnings)
+        restore.problems += check_bases(world.nhs_histories, connections, cluster.nodes[0], moment, is_released=cluster is world.standby.cluster)
+        if world.ballast and is_latest:
             restore.problems += world.ballast.check(connections, cluster.nodes[0])
         if replays:
             restore.problems += check_replay(world, cluster, connections, moment, partial(contents, cluster, connections))

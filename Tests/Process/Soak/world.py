@@ -28,6 +28,7 @@ from .nhs_bases import BaseHistory
 from .pds_events import PDSEvents
 from .prescriptions import Prescriptions
 from .rest import REST
+from .standby import Standby
 from .subscription_quota import SubscriptionQuota
 from .summary_records import SummaryRecords
 from .timing import ARCHIVE_SECONDS, COMMAND_SECONDS, POLL_SECONDS
@@ -137,6 +138,7 @@ class World:
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
                              "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS + self.megabytes}s")
         self.trust = ["--repository", location, "--signer", status["signer"]]
+        self.standby = Standby(self)
         for history in histories:
             self._start_workload(history)
         self.heal()
