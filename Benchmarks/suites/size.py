@@ -16,7 +16,7 @@ from lib import processes
 from lib.cluster import ClusterError, free_base_port
 from publishing.files import write_all
 
-from . import load, size_bulk, size_load, size_report, size_restores, size_serving, spine_people
+from . import load, size_bulk, size_load, size_report, size_restores, size_serving, size_standby, spine_people
 from .national_phases import Figures
 from .progress import say
 from .results import Results, machine, print_bars, programs_digest, ratio, refuse_memory, table, text_of
@@ -54,7 +54,7 @@ def patients(text: str) -> int:
 
 def all_phases() -> dict[str, tuple[Callable[[Site], Figures], str | None]]:
     """With those that run only on request."""
-    return PHASES | size_restores.PHASES
+    return PHASES | size_restores.PHASES | size_standby.PHASES
 
 
 def phases(text: str) -> list[str]:
@@ -76,7 +76,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
                         help="keep the data and the results there, instead of in --dir; a second run does only the missing phases")
     parser.add_argument("--only", type=phases, metavar="PHASES",
                         help=f"run these, even if they are done, and any missing ones that they need: {','.join(PHASES)}. "
-                             f"These run only if named, or all as `restores`: {','.join(size_restores.MEASURED)}")
+                             f"These run only if named, or all as `restores`: {','.join(size_restores.MEASURED)}. So does point-standby")
     parser.add_argument("--phase-minutes", type=minutes, help="after which a phase fails (10, and 1 for each 10,000 patients)")
     parser.add_argument("--least-cache-mib", type=int, default=CACHE_MIB_MIN,
                         help=f"the cache where 2%% would be less ({CACHE_MIB_MIN}, which is spined's minimum)")
@@ -172,7 +172,7 @@ def report(results: Results, done: dict[str, Figures], count: int, programs: str
     print()
     results.print_context()
     table([f"{count:,} patients", "figure"], size_report.rows(done))
-    compared = size_restores.comparisons(done)
+    compared = size_restores.comparisons(done) + size_standby.comparisons(done)
     if not compared or done.keys() & PHASES.keys():
         compared += size_report.comparisons(done, count)
     print_bars([(f"{title}: {text_of(ours)} ÷ {text_of(baseline)} {unit}", None if ours is None else ratio(ours, baseline), sign, limit)
