@@ -219,12 +219,12 @@ import Testing
 
     @Test func twoCursorsReadOneSorterAtOnce() throws {
         let sorter = ExternalSorter(scratch: quiet.scratch, memoryBytes: 1 << 20)
-        for number in 0..<Int64(40_000) {
+        for number in 0..<UInt64(40_000) {
             try sorter.add(
                 key: ExternalSorter.ordered(number)[...],
                 value: Bytes(repeating: UInt8(number % 251), count: 200)[...])
         }
-        nonisolated(unsafe) let cursors = try (0..<4).map { _ in try sorter.cursor() }
+        let cursors = try (0..<4).map { _ in try sorter.cursor() }
         DispatchQueue.concurrentPerform(iterations: cursors.count) { each in
             var read = 0
             while let entry = try? cursors[each].next(), entry.value.first == UInt8(read % 251) {
