@@ -54,7 +54,7 @@ extension Walker {
         case .canonicalResource:
             checkCanonicalResource(object)
             if checksTolerated { checkDefinition(object) }
-        case .coded: requireAbsolute("system", in: object, isTolerated: true)
+        case .coded: checkCode(object)
         case .constraint: if checksTolerated { checkExpression(in: object) }
         case .declaredSearchParameter: if checksTolerated { checkDeclaredSearchParameter(object) }
         }
@@ -73,6 +73,19 @@ extension Walker {
         } else {
             report(.value, at: name, message)
         }
+    }
+
+    private mutating func checkCode(_ object: JSONObject) {
+        requireAbsolute("system", in: object, isTolerated: true)
+        guard object["system"]?.string == "http://snomed.info/sct",
+            let code = object["code"]?.string,
+            code.utf8.first?.isDigit == true, let next = code.utf8.first(where: { !$0.isDigit }),
+            ".,Ee".utf8.contains(next)
+        else { return }
+        report(
+            .value, at: "code",
+            "\(quoted(code)) is not a SNOMED CT identifier. A spreadsheet may have changed it: take the digits from the source again."
+        )
     }
 
     private mutating func checkIdentifier(_ object: JSONObject) {

@@ -87,6 +87,9 @@ import Testing
         identifier(NHSNumber.system, "9434765919"), identifier("urn:other", "9434765918"),
         identifier(NHSNumber.system, "9434765918", "check digit"),
         identifier(NHSNumber.system, "943 476 5919", "ten digits"),
+        snomed("91936005"), snomed("91936005:246112005=24484000"),
+        snomed("9.19E+07", "spreadsheet"),
+        snomed("9E+07", "spreadsheet"), snomed("91,936,005", "spreadsheet"),
         Case("ValueSet", "'status':'draft','url':'ValueSet/a'", at: "url", "absolute"),
         Case(
             "ValueSet", "'status':'draft','compose':{'include':[{'system':'a'}]}",
@@ -114,6 +117,12 @@ import Testing
             "'url':'urn:x','name':'A','status':'draft','description':'a','code':'a','base':['Patient'],"
                 + members,
             at: location, "parameter")
+    }
+
+    private static func snomed(_ code: String, _ phrase: String? = nil) -> Case {
+        Case(
+            "Basic", "'code':{'coding':[{'system':'http://snomed.info/sct','code':'\(code)'}]}",
+            at: phrase.map { _ in "code.coding[0].code" }, phrase ?? "")
     }
 
     private static func identifier(_ system: String, _ value: String, _ phrase: String? = nil)
