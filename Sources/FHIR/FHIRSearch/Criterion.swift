@@ -286,7 +286,12 @@ extension SearchView {
         let (code, binding) = (parts[0], parameter.requiredBinding)
         let same = parser.token(system: nil, code: code)
         if let binding, binding.isEnumerated {
-            return .any(of: [same] + (try binding.includes.map { try related($0.system, code) }))
+            // An abstract code is in no list.
+            let own: [ValueSetDefinition.Include] = binding.includes.filter {
+                $0.codes.contains(code)
+            }
+            let systems: [String] = (own.isEmpty ? binding.includes : own).map(\.system)
+            return .any(of: [same] + (try systems.map { try related($0, code) }))
         }
         // The element behind a custom expression may be unknown; a slash then marks a MIME type.
         let isMIMEType =

@@ -91,6 +91,23 @@ package struct CodeSystem: Sendable {
         }
     }
 
+    /// Adds to a resource the concepts of the others that have its version, since a large system is often stored in parts.
+    /// Its own entry for a code takes precedence.
+    package static func joining(_ resource: JSONObject, with others: [JSONObject]) -> JSONObject {
+        func content(_ part: JSONObject) -> String { part["content"]?.string ?? "complete" }
+        let parts: [JSONObject] = ([resource] + others).filter {
+            $0["version"] == resource["version"] && ["complete", "fragment"].contains(content($0))
+        }
+        guard parts.count > 1 else { return resource }
+        var joined: JSONObject = parts[0]
+        for name in ["property", "concept"] {
+            joined.set(name, to: .array(parts.flatMap { $0[name]?.array ?? [] }), after: nil)
+        }
+        let isComplete: Bool = parts.contains { content($0) == "complete" }
+        joined.set("content", to: .string(isComplete ? "complete" : "fragment"), after: nil)
+        return joined
+    }
+
     package func concept(_ code: String) -> Concept? {
         (indexes[code] ?? foldedIndexes[code.lowercased()]).map { concepts[$0] }
     }

@@ -54,8 +54,10 @@ package struct Canonical: Hashable, Sendable, CustomStringConvertible {
 
     /// Orders versions by their dot-separated parts, numbers by value: 1.9 is before 1.10.
     /// A pre-release such as 1.0-draft is before 1.0, and no version is before all others.
+    /// A national edition of SNOMED CT has the International one in it, so it comes after that. Dates then decide.
     package static func isVersion(_ a: String?, before b: String?) -> Bool {
         guard let a, let b else { return a == nil && b != nil }
+        if let a = snomedRelease(a), let b = snomedRelease(b) { return a < b }
         func key(_ part: Substring) -> (Int, Int, Substring) {
             let digits = part.prefix { $0.isASCII && $0.isNumber }
             let rest = part.dropFirst(digits.count)
@@ -64,5 +66,14 @@ package struct Canonical: Hashable, Sendable, CustomStringConvertible {
         return a.split(separator: ".").lexicographicallyPrecedes(b.split(separator: ".")) {
             key($0) < key($1)
         }
+    }
+
+    /// Reads `http://snomed.info/sct/MODULE/version/DATE` (R4 "Using SNOMED CT with FHIR").
+    private static func snomedRelease(_ version: String) -> (
+        rank: Int, date: Substring, module: Substring
+    )? {
+        let parts: [Substring] = version.split(separator: "/")
+        guard parts.count == 6, parts[1] == "snomed.info", parts[4] == "version" else { return nil }
+        return (parts[3] == "900000000000207008" ? 0 : 1, parts[5], parts[3])
     }
 }

@@ -29,7 +29,7 @@ extension Terminology {
     }
 
     /// Evaluates the compose rules. An expansion in the resource is used if there are no rules or
-    /// they cannot be evaluated. The result is never partial: a missing code system is an error.
+    /// they cannot be evaluated, unless it is of another release than the loaded one. The result is never partial: a missing code system is an error.
     package func expand(
         _ valueSet: ValueSet, options: ExpansionOptions = .init()
     ) throws -> Expansion {
@@ -80,12 +80,45 @@ private struct Expander {
             for rule in valueSet.includes { found += try members(of: rule, in: valueSet) }
         } catch let error as TerminologyError where error.kind != .tooCostly {
             guard let stored else { throw error }
+            if let loaded = try otherRelease(than: valueSet, stored) {
+                throw TerminologyError(
+                    error.kind,
+                    "\(error.message) The expansion stored in ValueSet \(valueSet.label) is not of the loaded CodeSystem \(loaded)."
+                )
+            }
             try charge(stored.count)
             (found, skipped) = (stored, [])
         }
         return found.filter {
             !(valueSet.excludesInactive && $0.isInactive) && skipped.insert($0.key).inserted
         }
+    }
+
+    /// A loaded code system that the rules follow, and that the stored expansion does not name as its source.
+    private func otherRelease(than valueSet: ValueSet, _ stored: [ValueSetMember]) throws
+        -> Canonical?
+    {
+        var systems: Set<String> = []
+        for rule in valueSet.includes + valueSet.excludes where rule.listed == nil {
+            if let system = rule.system {
+                if system.version == nil { systems.insert(system.url) }
+            } else {
+                systems.formUnion(stored.lazy.map(\.system))
+            }
+        }
+        for url in systems.sorted() {
+            guard let system = try terminology.codeSystem(Canonical(url)),
+                system.version != nil || system.isComplete
+            else { continue }
+            let loaded = Canonical(url: url, version: system.version)
+            // R4's own systems do not change.
+            if !valueSet.expandedFrom.contains(loaded),
+                Terminology.coreCodeSystems.resource(loaded) == nil
+            {
+                return loaded
+            }
+        }
+        return nil
     }
 
     private mutating func members(

@@ -54,11 +54,16 @@ package struct Terminology {
     }
 
     /// The codes that `:below` and `:above` match. Both sets include the code itself. nil if the
-    /// system is not loaded, or is loaded in part, so that the sets would be incomplete.
+    /// system is not loaded, or is loaded in part, so that the sets would be incomplete. Throws `invalid` for a code
+    /// that the system lacks, since the codes below it are unknown.
     package func subsumption(
         system: String, code: String
     ) throws -> (descendants: Set<String>, ancestors: Set<String>)? {
         guard let found = try codeSystem(Canonical(system)), found.isComplete else { return nil }
+        guard found.concept(code) != nil else {
+            let loaded = Canonical(url: found.url, version: found.version)
+            throw TerminologyError(.invalid, "CodeSystem \(loaded) has no code '\(code)'.")
+        }
         return (found.descendants(of: code).union([code]), found.ancestors(of: code).union([code]))
     }
 

@@ -77,6 +77,8 @@ package struct ValueSet: Sendable {
     let expansion: List?
     /// False if that expansion is one page, or is marked as cut short.
     let isExpansionComplete: Bool
+    /// The versions of code systems from which that expansion says that it was made.
+    let expandedFrom: Set<Canonical>
 
     /// The URL, for messages.
     var label: String { resource["url"]?.string ?? resource["id"]?.string ?? "(without a URL)" }
@@ -90,13 +92,22 @@ package struct ValueSet: Sendable {
 
         let stored = resource["expansion"] ?? .null
         var members: [ValueSetMember] = []
+        var versions: Set<Canonical> = []
+        for entry in stored.items("parameter")
+        where ["version", "used-codesystem"].contains(entry["name"]?.string ?? "") {
+            if let text = entry.choice("value")?.value.string { versions.insert(Canonical(text)) }
+        }
         var pending = Array(stored.items("contains").reversed())
         while let entry = pending.popLast() {
             if let member = ValueSetMember(entry, system: entry["system"]?.string) {
                 members.append(member)
+                if let version = entry["version"]?.string {
+                    versions.insert(Canonical(url: member.system, version: version))
+                }
             }
             pending += entry.items("contains").reversed()
         }
+        expandedFrom = versions
         // An expansion with neither codes nor a total says nothing about the contents.
         expansion = members.isEmpty && stored["total"] != 0 ? nil : List(members)
         var total = members.count

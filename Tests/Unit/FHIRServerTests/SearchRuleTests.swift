@@ -30,6 +30,7 @@ import Testing
         DocumentReference/d 'status':'current','relatesTo':[{'code':'replaces','target':{'reference':'DocumentReference/old'}}],'content':[{'attachment':{'contentType':'text/xml; charset=utf-8','url':'https://docs.example/a/b.xml'}}]
         List/l 'status':'current','mode':'changes','entry':[{'item':{'reference':'Patient/cy'}},{'deleted':true,'item':{'reference':'Patient/ada'}}]
         CodeSystem/cs 'url':'urn:lab','status':'active','content':'complete','concept':[{'code':'chem','concept':[{'code':'K'}]},{'code':'BP'}]
+        CodeSystem/part 'url':'urn:lab','status':'active','content':'complete','concept':[{'code':'sign','concept':[{'code':'BP'}]}]
         ValueSet/vs 'url':'urn:vs','status':'active','compose':{'include':[{'system':'urn:lab','concept':[{'code':'BP'}]}]}
         """
 
@@ -108,6 +109,8 @@ import Testing
         Observation?code:not-in=urn:vs -> k1 k2 lo
         Observation?code:in=urn:unknown -> 400
         Observation?code:below=urn:lab|chem -> k1 k2
+        Observation?code:below=urn:lab|sign -> bp
+        Observation?code:below=urn:lab|absent -> 400
         Observation?code:above=urn:lab|chem ->
         Observation?code:below=http://snomed.info/sct|1 -> 400
         Observation?code:below=chem -> 400

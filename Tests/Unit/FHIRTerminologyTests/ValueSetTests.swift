@@ -146,6 +146,30 @@ private let composeCases: [(String, String)] = [
         #expect(sets?.descendants == ["penicillin", "amoxicillin"])
         #expect(sets?.ancestors == ["penicillin", "antibiotic", "drug"])
         #expect(try drugs().subsumption(system: "http://snomed.info/sct", code: "1") == nil)
+        #expect(failure { try drugs().subsumption(system: "urn:d", code: "x") as Any } == .invalid)
+    }
+
+    @Test(arguments: ["1", "2"])
+    func aStoredExpansionMustBeOfTheLoadedRelease(version: String) throws {
+        let stored =
+            "'parameter':[{'name':'version','valueUri':'urn:d|\(version)'}],'contains':[{'system':'urn:d','code':'water'}]"
+        let terminology = try drugs([
+            valueSet(
+                "urn:v",
+                "'compose':{\(filter("constraint", "=", "<< drug"))},'expansion':{\(stored)}")
+        ])
+        #expect(
+            failure { try terminology.expand(url: "urn:v") }
+                == (version == "2" ? nil : .notSupported))
+    }
+
+    @Test func aNationalEditionOfSNOMEDComesAfterTheInternationalOne() {
+        let ordered = [
+            "900000000000207008/version/20200131", "900000000000207008/version/20260701",
+            "999000041000000102/version/20250101",
+            "83821000000107/version/20260301",
+        ].map { "http://snomed.info/sct/" + $0 }
+        #expect(ordered.reversed().sorted { Canonical.isVersion($0, before: $1) } == ordered)
     }
 
     @Test func theLatestVersionIsTheDefault() throws {

@@ -102,13 +102,25 @@ struct StoredDefinitions: DefinitionSource {
                     && (version == nil || $0.tree["version"]?.string == version)
             }.map(\.tree)
             let kept: [JSONObject] = stored.filter { !replaced.contains($0.record.key) }.map(\.tree)
-            return (kept + written).reversed().max {
-                Canonical.isVersion($0["version"]?.string, before: $1["version"]?.string)
-            }.map(JSONValue.object)
+            return Self.latest(of: kept + written, type)
         }
         guard let newest = Self.newest(stored) else { return nil }
-        loaded.add(newest.record.key)
-        return .object(newest.tree)
+        for each in stored where each.tree["version"] == newest.tree["version"] {
+            loaded.add(each.record.key)
+        }
+        return Self.latest(of: stored.map(\.tree), type)
+    }
+
+    /// - Parameter found: in the order of their writes.
+    private static func latest(of found: [JSONObject], _ type: String) -> JSONValue? {
+        var others: [JSONObject] = found.reversed()
+        let index: Int? = others.indices.max {
+            Canonical.isVersion(
+                others[$0]["version"]?.string, before: others[$1]["version"]?.string)
+        }
+        guard let index else { return nil }
+        let newest: JSONObject = others.remove(at: index)
+        return .object(type == "CodeSystem" ? CodeSystem.joining(newest, with: others) : newest)
     }
 
     /// Questionnaires are ordinary resources, which are neither cached nor among the `SharedDefinitions`. Many
