@@ -193,9 +193,14 @@ struct CommandGenerator {
                 historyFloor: .random(using: &random) ? revision() : nil,
                 skippedRevisions: SkippedRevisions(gaps) ?? .none)
             if Bool.random(using: &random) {
+                // A step's point is valid, and states its floor.
+                let floor = Revision(.random(in: 0...9, using: &random))
+                let reached = RestoreCommand.Point(
+                    revision: Revision(20), compactRevision: Revision(10), historyFloor: floor,
+                    skippedRevisions: point.skippedRevisions)
                 let step = FollowStep(
                     previous: text(max: 20), cursor: text(max: 20), rows: text(max: 20),
-                    point: .random(using: &random) ? point : nil)
+                    point: .random(using: &random) ? reached : nil)
                 return .follow(restoreID: name, step)
             }
             return .begin(restoreID: name, point, keepsOtherRestore: .random(using: &random))

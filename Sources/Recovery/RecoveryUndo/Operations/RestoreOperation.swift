@@ -196,7 +196,8 @@ package struct RestoreOperation {
         if promotes,
             let source = try await promoting(plan, chain, holds, backups, connection, documents)
         {
-            return (source, plan.time, nil, try await subjectsToLock(plan, backups))
+            let subjects: [String] = try await subjectsToLock(plan, backups)
+            return (source, plan.time, nil, subjects)
         }
         let shared =
             isByMembers || member != nil
