@@ -48,6 +48,7 @@ SCENARIOS = {
     service_faults.unbuilt_index: ["SpineFHIRIndexNotReady"],
     service_faults.prescriptions: ["SpinePrescriptionExceptions", "SpinePrescriptionExceptionsStale"],
     service_faults.document_bucket: ["SpineDocumentsDamaged", "SpineDocumentCheckFailing"],
+    service_faults.lost_primary: ["SpineStandbyFailing", "SpineStandbyLagging"],
     service_faults.full_disk: ["SpineDiskFilling"],
     service_faults.slow_reads: ["SpinePoolSaturated"],
     service_faults.fhir_clients: ["SpineFHIRSlow", "SpineOverloaded", "SpineFHIRExportsFailing"],

@@ -151,6 +151,22 @@ def document_bucket(on_call):
     minio.stop()
 
 
+def lost_primary(on_call):
+    repository, identity = on_call.folder / "repository", on_call.folder / "identity.txt"
+    primary = on_call.clusters.serving(nodes=1)
+    status = primary.json("backup", "enable", "--repository", repository, "--recipient", make_identity(identity))
+    wait_archived(Spinectl(on_call.binaries), primary)
+    primary.kill()
+    following = ["standby", "follow", repository, "--copy", on_call.folder / "copy", "--identity", identity, "--signer", status["signer"], "--once"]
+    with on_call.watching(on_call.clusters.new(nodes=1)) as standby:
+        standby.ok(*following)
+        repository.rename(on_call.folder / "lost")
+        standby.run(*following, code=1)
+        on_call.follow("SpineStandbyFailing", "the follower has failed")
+        processes.wait_until("a lag of five minutes", lambda: on_call.prometheus.alerts("SpineStandbyLagging"), 360, pause=1)
+        on_call.follow("SpineStandbyLagging", "applied through .* behind")
+
+
 def prescriptions(on_call):
     with on_call.watching(on_call.clusters.new(nodes=1)) as cluster:
         eps_client.ready(cluster)

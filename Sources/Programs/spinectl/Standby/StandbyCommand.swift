@@ -11,6 +11,7 @@ import WireProtocol
 struct StandbyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "standby", abstract: "Keep a second cluster ready to take over.",
+        examples: ["spinectl standby promote --context b --new-repository s3://b/own"],
         subcommands: [
             StandbyFollowCommand.self, StandbyPromoteCommand.self, StandbySwitchoverCommand.self,
             StandbyResumeCommand.self, StandbyRejoinCommand.self,
@@ -29,7 +30,7 @@ struct StandbyFollowCommand: AsyncParsableCommand {
         examples: [
             #"""
             spinectl standby follow s3://backups/prod --copy s3://standby/prod \
-                --endpoints standby:2379 --identity standby.txt --signer signer.txt
+            --endpoints standby:2379 --identity standby.txt --signer signer.txt
             """#
         ])
 
@@ -54,7 +55,8 @@ struct StandbyFollowCommand: AsyncParsableCommand {
     @OptionGroup var trust: TrustOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws {
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "standby")
         try connection.requireNamedCluster()
         guard once || !startOver else {
             throw ValidationError(

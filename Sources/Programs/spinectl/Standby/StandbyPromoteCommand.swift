@@ -28,7 +28,10 @@ struct PromotionOptions: ParsableArguments {
         var pauseSeconds: Double?
     }
 
-    func validate() throws { try connection.requireNamedCluster() }
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "standby")
+        try connection.requireNamedCluster()
+    }
 
     func operation() async throws -> PromoteOperation {
         let stored: String = try await PromoteOperation.position(of: connection, trust.workspace)
@@ -78,7 +81,7 @@ struct StandbyPromoteCommand: AsyncParsableCommand {
         commandName: "promote", abstract: "Make a standby serve, after the loss of its primary.",
         discussion:
             "Stop the primary first. Run the same command again after an interruption. After an attack, use `spinectl recover`.",
-        examples: ["spinectl standby promote --context standby --new-repository s3://standby/own"])
+        examples: ["spinectl standby promote --context b --new-repository s3://b/own"])
 
     @Option(
         help: ArgumentHelp(
@@ -104,7 +107,10 @@ struct StandbySwitchoverCommand: AsyncParsableCommand {
         discussion:
             "The old primary becomes a standby. Run the same command again after an interruption.",
         examples: [
-            "spinectl standby switchover --context standby --from-context primary --new-repository s3://standby/own"
+            #"""
+            spinectl standby switchover --context standby --from-context primary \
+            --new-repository s3://standby/own
+            """#
         ])
 
     @Option(
@@ -136,7 +142,10 @@ struct StandbyResumeCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try connection.requireNamedCluster() }
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "standby")
+        try connection.requireNamedCluster()
+    }
 
     func run() async throws {
         try await connection.runOnCluster { client in

@@ -14,7 +14,10 @@ struct StandbyRejoinCommand: AsyncParsableCommand {
         discussion:
             "It stops the cluster. `standby follow` then replaces its records. --signer is that of the cluster which serves now.",
         examples: [
-            "spinectl standby rejoin s3://standby/own --context old --signer new-signer.txt --lost-writes lost.csv"
+            #"""
+            spinectl standby rejoin s3://standby/own --context old \
+            --signer new-signer.txt --lost-writes lost.csv
+            """#
         ])
 
     @Argument(
@@ -29,7 +32,10 @@ struct StandbyRejoinCommand: AsyncParsableCommand {
     @OptionGroup var trust: TrustOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try connection.requireNamedCluster() }
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "standby")
+        try connection.requireNamedCluster()
+    }
 
     func run() async throws {
         try await reportingFailures {
