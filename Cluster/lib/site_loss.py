@@ -137,7 +137,7 @@ def play(folder: Path, binaries: Path, nodes: int, uses_s3: bool, say: Callable[
     if "restored in full" in warnings:
         raise ClusterError(f"the delayed standby was not rolled forward: {warnings}")
     require(second, names, library, "after the recovery")
-    if {user["name"]: user["login"] for user in second.cluster.ctl("root").json("user", "list")}["lab-feed"] != "locked":
+    if {user["name"]: user["login"] for user in second.cluster.ctl("root").json("user", "list", *endpoints(second.cluster))}["lab-feed"] != "locked":
         raise ClusterError("the standby's own user of the attacker's name is not locked")
     say(f"An attacker overwrites {PATIENTS - 1} patients and destroys that site. spinectl recover rolls the delayed standby forward, and keeps the later honest write.")
     second.destroy()

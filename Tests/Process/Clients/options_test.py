@@ -19,6 +19,7 @@ NEED_KEYS = ("approval enrol", "approval submit")
 ARGUMENTS = {"keyspace delete": ["k", "--confirm", "k"], "member add": ["n", "--peer-urls", "http://127.0.0.1:1"],
              "member update": ["1", "--peer-urls", "http://127.0.0.1:1"], "shard split": ["k", "--shard", "1"],
              "fhir load": ["f", "--base", "fhir-k"], "doubt settle": ["k", "1", "--outcome", "abort"],
+             "keyspace set": ["k", "--replicas", "1"],
              "zones prefer": ["z"], "user create": ["u", "--password-file", "password"], "user passwd": ["u", "--password-file", "password"]}
 
 

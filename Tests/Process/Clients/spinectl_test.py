@@ -105,6 +105,9 @@ def check_example(spinectl, verbs, path, example):
     assert len(positionals) <= len(slots) or any(slot["isRepeating"] for slot in slots), f"{example}: {positionals}"
     if is_full():
         # The parser reports an unknown option only once it has validated the rest, and then runs nothing.
+        # The example's context does not exist here.
+        if "--context" in words and path[0] != "context":
+            words[words.index("--context"):words.index("--context") + 2] = ["--endpoints", "127.0.0.1:1"]
         said = spinectl.run(*words, "--zzz", code=64).stderr
         assert "Unknown option '--zzz'" in said, f"{example}: {said}"
 
