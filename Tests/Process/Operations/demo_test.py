@@ -124,5 +124,5 @@ def test_drill(binaries, tmp_path):
 
 @pytest.mark.full
 def test_drill_of_a_standby(binaries):
-    result = run("drill.py", "--bin", binaries, "--short", "--standby", stderr=subprocess.PIPE, text=True)
+    result = run("drill.py", "--bin", binaries, "--short", "--standby", capture_output=True, text=True)
     assert result.returncode == 0 and "3. An attacker" in result.stdout and "drill: ok  promotion" in result.stdout, result

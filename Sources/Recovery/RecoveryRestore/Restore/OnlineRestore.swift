@@ -352,7 +352,9 @@ package final class OnlineRestore {
         guard isStored else { return }
         if isSecured {
             try await client.restorePolicy(policy.encoded, rootPassword: nil)
-            if source is StandbySource { try await client.lock(users: lockedUsers, workspace) }
+            if source.id.hasPrefix(RestoreProgress.standbyPrefix) {
+                try await client.lock(users: lockedUsers, workspace)
+            }
         } else if let root {
             try await client.restorePolicy(
                 policy.encoded, rootPassword: root.administrator.password)
