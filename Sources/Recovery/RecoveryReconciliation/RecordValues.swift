@@ -75,9 +75,9 @@ struct RecordValues {
     }
 
     private mutating func note(_ version: RecordVersion?) {
-        guard resource != nil, let value = version?.content?.value,
-            let tree = (try? JSONParser.parse(value))?.object
-        else { return }
+        guard resource != nil, let value = version?.content?.value else { return }
+        // The labels of a damaged version are unknown.
+        guard let tree = (try? JSONParser.parse(value))?.object else { return isRestricted = true }
         let filing = Filing(tree)
         isRestricted = isRestricted || filing.wholeLabel > .unrestricted
         // A message is filed under no patient.
