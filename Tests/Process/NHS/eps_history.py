@@ -112,7 +112,8 @@ class Traffic:
         self.counts[kind] += 1
 
     def _prescribe(self, code, chance):
-        if len(self.ordered) > self.counts["claim"] * 2 + 2 * len(self.prescribers):
+        # A backlog only slows the orders down. All of it may be cancelled, and would then never lead to a claim.
+        if len(self.ordered) > self.counts["claim"] * 2 + 2 * len(self.prescribers) and chance.random() < 0.95:
             return
         prescription = e.new(prescriber=code, nominated=chance.choice([*self.pharmacies, None]), repeats=chance.choice((0, 0, 2)),
                              days=chance.choice((1, 28)))
