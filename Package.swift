@@ -117,6 +117,7 @@ let package = Package(
         .target(
             name: "FHIRSchema", dependencies: ["JSON"], exclude: ["Tables/generate.py"],
             swiftSettings: strict),
+        pure("SNOMED", ["FHIRCore", "Primitives"]),
         pure("FHIRPath", ["FHIRCore", "FHIRSchema", "JSON"]),
         pure("FHIRValidation", ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"]),
         .target(
@@ -696,7 +697,7 @@ let folders: [String: Set<String>] = [
     "FHIR": [
         "FHIRAPI", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
         "FHIRDatabase", "FHIRServer", "FHIRTerminology", "FHIRValidation", "TimeZones",
-        "BearerTokens",
+        "BearerTokens", "SNOMED",
     ],
     "NHS": ["NHSAPI", "NHSRecords", "NHSStore"],
     "Backup": ["BackupRepository", "BoltFile", "ObjectStorage", "SnapshotArchive"],

@@ -24,6 +24,7 @@ enum Rings {
         "AccessModel": ["Primitives", "RecordModel", "JSON"],
         "FHIRCore": ["Primitives", "JSON"],
         "FHIRSchema": ["JSON"],
+        "SNOMED": ["FHIRCore", "Primitives"],
         "FHIRPath": ["FHIRCore", "FHIRSchema", "JSON"],
         "FHIRValidation": ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"],
         "FHIRTerminology": ["FHIRCore", "JSON"],
