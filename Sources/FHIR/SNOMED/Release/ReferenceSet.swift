@@ -16,29 +16,29 @@ package final class ReferenceSet: Sendable {
     }
 
     package enum Value: Hashable, Sendable {
-        /// An identifier, which the edition may lack. It is 0 if the field is empty.
+        /// An identifier, which the edition may lack. An empty identifier or integer is 0.
         case component(UInt64)
         case integer(Int)
         case string(String)
     }
 
     package struct Member: Sendable {
-        let set: ReferenceSet
+        let table: ReferenceSet
         let row: Int
 
         /// The referenced component.
-        package var concept: Concept { Concept(number: set.referenced[row]) }
-        package var isActive: Bool { set.states.active[row] != 0 }
-        package var module: UInt64 { set.states.modules.wide(row) }
-        package var effectiveTime: Int { set.states.times[row] }
+        package var concept: Concept { Concept(number: table.referenced[row]) }
+        package var isActive: Bool { table.states.active[row] != 0 }
+        package var module: UInt64 { table.states.modules.wide(row) }
+        package var effectiveTime: Int { table.states.times[row] }
 
         /// The value of the field at this index of `fields`.
         package subscript(field: Int) -> Value {
-            let column: Column = set.columns[field]
-            return switch set.fields[field].kind {
+            let column: Column = table.columns[field]
+            return switch table.fields[field].kind {
             case .component: .component(column.wide(row))
             case .integer: .integer(column[row])
-            case .string: .string(set.strings[column[row]])
+            case .string: .string(table.strings[column[row]])
             }
         }
     }
@@ -86,7 +86,7 @@ package final class ReferenceSet: Sendable {
     }
 
     package var members: LazyMapCollection<Range<Int>, Member> {
-        referenced.indices.lazy.map { Member(set: self, row: $0) }
+        referenced.indices.lazy.map { Member(table: self, row: $0) }
     }
 
     /// The concepts that an active member refers to.
@@ -100,7 +100,7 @@ package final class ReferenceSet: Sendable {
     }
 
     package func members(referringTo concept: Concept) -> [Member] {
-        rows(of: concept).map { Member(set: self, row: $0) }
+        rows(of: concept).map { Member(table: self, row: $0) }
     }
 
     /// Returns the members with this value at an index of `fields`. The first field is indexed,
@@ -119,7 +119,7 @@ package final class ReferenceSet: Sendable {
             field == 0
             ? order.indices.run(of: stored) { column.wide(order[$0]) }.map { order[$0] }
             : column.indices.filter { column.wide($0) == stored }
-        return rows.map { Member(set: self, row: $0) }
+        return rows.map { Member(table: self, row: $0) }
     }
 
     private func rows(of concept: Concept) -> Range<Int> {
