@@ -151,6 +151,10 @@ let package = Package(
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .systemLibrary(name: "CExpat", pkgConfig: "expat", providers: [.apt(["libexpat1-dev"])]),
+        .systemLibrary(name: "CZip", pkgConfig: "libzip", providers: [.apt(["libzip-dev"])]),
+        .target(
+            name: "TerminologyImport", dependencies: ["CZip", "SNOMED", "XMLReading"],
+            swiftSettings: strict),
         .target(name: "XMLReading", dependencies: ["CExpat"], swiftSettings: strict),
         .target(
             name: "YAMLReading", dependencies: [.product(name: "Yams", package: "Yams")],
@@ -684,7 +688,7 @@ let folders: [String: Set<String>] = [
     ],
     "Platform": [
         "Coordination",
-        "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
+        "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZip", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
         "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", "TextFiles",
@@ -704,6 +708,7 @@ let folders: [String: Set<String>] = [
     "Client": ["SpineClient", "SpineFHIR", "SpineSigning", "SpineTesting"],
     "Tools": [
         "CConsoleAssets", "Diagnosis", "FHIRTools", "OperatorTools", "Surveys", "WebConsole",
+        "TerminologyImport",
     ],
     "Recovery": [
         "RecoveryAnalysis", "RecoveryDrill", "RecoveryReconciliation", "RecoveryRepository",

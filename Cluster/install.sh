@@ -7,7 +7,7 @@
 # The system's interpreter: Debian's python3-grpcio belongs to it and to no other.
 PYTHON=/usr/bin/python3
 
-BUILD_PACKAGES=(librocksdb-dev libjemalloc-dev libssl-dev libzstd-dev zlib1g-dev libexpat1-dev pkg-config g++ python3)
+BUILD_PACKAGES=(librocksdb-dev libjemalloc-dev libssl-dev libzstd-dev zlib1g-dev libexpat1-dev libzip-dev pkg-config g++ python3)
 CLIENT_PACKAGES=(python3-grpcio)
 POWER_PACKAGES=(fuse3 libfuse3-dev gcc libc6-dev)
 BENCHMARK_PACKAGES=(etcd-server nghttp2-client strace valgrind)

@@ -53,6 +53,7 @@ enum Rings {
         "CZstd": "SnapshotArchive",
         "CZlib": "Gzip",
         "CExpat": "XMLReading",
+        "CZip": "TerminologyImport",
         "CJemalloc": "spined",
         "DispatchShim": "spined",
         "CConsoleAssets": "WebConsole",
@@ -101,7 +102,9 @@ enum Rings {
         ],
     ]
     /// Above the shell, for executables.
-    static let tools = Set(recovery.keys).union(["Migrations", "OperatorTools", "ProductVersion"])
+    static let tools = Set(recovery.keys).union([
+        "Migrations", "OperatorTools", "ProductVersion", "TerminologyImport",
+    ])
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     /// Libraries for services that are built on `SpineClient`.

@@ -1,3 +1,5 @@
+import Synchronization
+
 /// Why a release cannot be built or opened.
 package struct ReleaseError: Error, Equatable, Sendable, CustomStringConvertible {
     package let description: String
@@ -14,6 +16,8 @@ package final class Release: Sendable {
     package let snomed: Edition?
     package let dmd: Edition?
     package let byteCount: Int
+    /// What a user of the release has computed from it. It may hold the editions, but not the release.
+    package let derived = Mutex<(any AnyObject & Sendable)?>(nil)
 
     /// Checks the checksum and the structure, which reads every byte once.
     ///
