@@ -608,6 +608,7 @@ let package = Package(
             ]),
         test("FHIRSchemaTests", ["FHIRCore", "FHIRSchema", "JSON"]),
         test("FHIRPathTests", ["FHIRPath", "FHIRSchema", "JSON"]),
+        test("SNOMEDTests", ["Primitives", "SNOMED"]),
         test(
             "FHIRValidationTests", ["FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON"]),
         test("FHIRXMLTests", ["FHIRValidation", "JSON", "XMLReading"]),

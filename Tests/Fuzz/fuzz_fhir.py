@@ -17,7 +17,7 @@ sys.path.insert(0, str(ROOT / "Cluster"))
 from lib import prescriptions
 
 INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation",
-                "AccessModel", "FHIRSearch", "NHSRecords")
+                "SNOMED", "AccessModel", "FHIRSearch", "NHSRecords")
 HARNESS = (
     "Tests/Fuzz/FHIR/LibFuzzerEntry.swift",
     "Tests/Unit/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",
@@ -32,6 +32,7 @@ HARNESS = (
     "Tests/Unit/FHIRServerTests/FuzzNHS.swift",
     "Tests/Unit/FHIRServerTests/FuzzSCR.swift",
     "Tests/Unit/FHIRServerTests/FuzzEPS.swift",
+    "Tests/Unit/SNOMEDTests/Languages/FuzzLanguages.swift",
 )
 
 PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-01",'
@@ -97,6 +98,10 @@ SEEDS = {
         ('"select":[{"forEachOrNull":"name","column":[{"name":"i","path":"%rowIndex"}],"unionAll":['
          '{"forEach":"given","column":[{"name":"g","path":"$this"}]},{"column":[{"name":"g","path":"given.join()"}]}]}]'),
         '"select":[{"repeat":["extension"],"column":[{"name":"v","path":"value.ofType(decimal).lowBoundary()"}]}]')],
+    "snomed": ["<< 1002000 |a| : [1..*] { 1018000 = (<< 1007000 MINUS 1010000), * >= #1.5 } OR R * = *",
+               '^ [targetComponentId] * {{ M effectiveTime > "20010101" }} {{ term = ("a" wild:"*s") }}',
+               "!!> (> LAB#12-3 /* a */ . *) {{ C active = 1 }} {{ dialect = en-gb (prefer) }} {{ + HISTORY-MIN }}",
+               '=== 1002000 + 1005000 : 1018000 = (1008000 : 1021000 = 1012000) { 1022000 = #2, 1024000 = "a" }'],
 }
 
 

@@ -63,7 +63,7 @@ extension ConstraintCompiler {
         }
         let plan: Plan = try plan(syntax)
         return try edition.referenceSets.filter {
-            try edition.concept(id: $0.id).map { try evaluator.test(plan, $0) } ?? (syntax == .any)
+            try edition.concept(id: $0.id).map { try evaluator.test(plan, $0) } ?? false
         }
     }
 

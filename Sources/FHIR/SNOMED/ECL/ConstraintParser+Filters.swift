@@ -108,7 +108,7 @@ extension ConstraintParser {
     /// Tells `(A B)` and `(A (prefer))` from a constraint in brackets.
     private var seesListOfConcepts: Bool {
         var ahead: LanguageScanner = scanner
-        return ahead.take("(") && (try? ahead.identifier()) != nil
+        return ahead.take("(") && ahead.peek().isDigit && (try? ahead.identifier()) != nil
             && (ahead.peek().isDigit || ahead.sees("("))
     }
 

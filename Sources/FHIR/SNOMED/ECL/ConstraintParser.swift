@@ -15,6 +15,8 @@ struct ConstraintParser {
     typealias Syntax = ConstraintSyntax
 
     var scanner: LanguageScanner
+    /// Each dot nests all that precedes it, so the limit on brackets does not bound their depth.
+    var dotCount: Int = 0
 
     /// A longer symbol comes before its prefixes.
     private static let relations: [(symbol: String, keyword: String)] = [
@@ -27,14 +29,16 @@ struct ConstraintParser {
         var result: Syntax = try subConstraint()
         if scanner.take(":") { return .all([result, try refinement(inGroup: false)]) }
         if scanner.sees(".") {
-            let depth: Int = scanner.depth
             while scanner.take(".") {
-                try scanner.descend()
+                dotCount += 1
+                guard dotCount <= ConceptConstraint.keptSetsMax else {
+                    throw scanner.error(
+                        "More than \(ConceptConstraint.keptSetsMax) dotted attributes", .tooLarge)
+                }
                 result = .attribute(
                     1...Int.max, isReverse: true, name: try subConstraint(), .equal,
                     .concepts(result))
             }
-            scanner.depth = depth
         } else if scanner.take(keyword: "minus") {
             result = .minus(result, try subConstraint())
             try refuseOperator()

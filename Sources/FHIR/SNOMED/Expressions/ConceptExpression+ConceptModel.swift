@@ -55,7 +55,10 @@ extension Evaluator {
 
     fileprivate func validate(_ expression: ConceptExpression) throws {
         for each in expression.attributes {
-            if let cause = try domainFault(each, in: expression) ?? rangeFault(each) {
+            let faults: [String] = try [domainFault(each, in: expression), rangeFault(each)]
+                .compactMap { $0 }
+            guard faults.isEmpty else {
+                let cause: String = faults.joined(separator: ", and ")
                 throw LanguageError(
                     .conceptModel, "The attribute \(edition.code(of: each.type)) \(cause)")
             }
