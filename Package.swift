@@ -121,7 +121,7 @@ let package = Package(
         pure("FHIRPath", ["FHIRCore", "FHIRSchema", "JSON"]),
         pure("FHIRValidation", ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"]),
         .target(
-            name: "FHIRTerminology", dependencies: ["FHIRCore", "JSON"],
+            name: "FHIRTerminology", dependencies: ["FHIRCore", "FHIRPath", "JSON", "SNOMED"],
             exclude: ["Tables/generate.py"], swiftSettings: strict),
         pure(
             "FHIRProfiles",
@@ -613,7 +613,9 @@ let package = Package(
             "FHIRValidationTests", ["FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON"]),
         test("FHIRXMLTests", ["FHIRValidation", "JSON", "XMLReading"]),
         test("FHIRPatchTests", ["FHIRPath", "FHIRValidation", "JSON"]),
-        test("FHIRTerminologyTests", ["FHIRSchema", "FHIRTerminology", "JSON"]),
+        test(
+            "FHIRTerminologyTests",
+            ["FHIRSchema", "FHIRTerminology", "JSON", "SNOMED", "TerminologyImport"]),
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
         test("FHIRToolsTests", ["TextFiles", "FHIRTools", "JSON", "NHSRecords", "Primitives"]),
         test("XMLReadingTests", ["XMLReading"]),

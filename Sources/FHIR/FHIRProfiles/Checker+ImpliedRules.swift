@@ -75,15 +75,14 @@ extension Checker {
                 .value, at: owner, child: system,
                 "\(excerpt(url)) is a value set. Name the code system.")
         }
-        guard
-            let codes = try terminology.codeSystem(
-                Canonical(url: url, version: owner.json[version]?.string)), codes.isComplete
-        else { return }
-        // These have gained codes since R4 was published.
+        let canonical = Canonical(url: url, version: owner.json[version]?.string)
+        // These have gained codes since R4 or the loaded release was published.
         let severity: ValidationIssue.Severity =
-            url.hasPrefix("http://terminology.hl7.org/") ? .warning : .error
+            url.hasPrefix("http://terminology.hl7.org/") || Canonical.isOfRelease(url)
+            ? .warning : .error
         for item in items {
-            guard let code = item.json["code"]?.string, codes.concept(code) == nil else { continue }
+            guard let code = item.json["code"]?.string, try terminology.lacks(code, in: canonical)
+            else { continue }
             report(
                 .codeInvalid, severity: severity, at: item, child: "code",
                 "The code system \(excerpt(url)) has no code \(excerpt(code)).")

@@ -1,24 +1,42 @@
 import JSON
 
-/// The code systems and value sets that one resource contains, by `#id`, by URL, and by URL with version.
+/// The definitions that a resource contains or that a request brings, by `#id` and by URL.
 package struct ContainedTerminology {
-    private(set) var codeSystems: [Canonical: CodeSystem] = [:]
-    private(set) var valueSets: [Canonical: ValueSet] = [:]
+    private var codeSystems: [String: [CodeSystem]] = [:]
+    private var valueSets: [String: [ValueSet]] = [:]
+    private(set) var conceptMaps: [JSONValue] = []
+    private(set) var globalSupplements: [CodeSystem] = []
 
     package init(_ resources: [JSONValue] = []) {
         for resource in resources {
-            var names = [Canonical("#" + (resource["id"]?.string ?? ""))]
-            if let url = resource["url"]?.string {
-                names += [
-                    Canonical(url), Canonical(url: url, version: resource["version"]?.string),
-                ]
-            }
+            let names: [String] = [
+                resource["id"]?.string.map { "#" + $0 }, resource["url"]?.string,
+            ]
+            .compactMap { $0 }
             if resource["resourceType"] == "ValueSet" {
                 let valueSet = ValueSet(resource)
-                for name in names { valueSets[name] = valueSet }
+                for name in names { valueSets[name, default: []].append(valueSet) }
             } else if resource["resourceType"] == "CodeSystem", let system = CodeSystem(resource) {
-                for name in names { codeSystems[name] = system }
+                for name in names { codeSystems[name, default: []].append(system) }
+                if system.isGlobal { globalSupplements.append(system) }
+            } else if resource["resourceType"] == "ConceptMap" {
+                conceptMaps.append(resource)
             }
+        }
+    }
+
+    /// Whether it can change the meaning of a value set.
+    var hasDefinitions: Bool { !codeSystems.isEmpty || !valueSets.isEmpty }
+
+    func codeSystem(_ wanted: Canonical) -> CodeSystem? {
+        wanted.best(of: codeSystems[wanted.url] ?? []) {
+            Canonical(url: wanted.url, version: $0.about.canonical.version)
+        }
+    }
+
+    func valueSet(_ wanted: Canonical) -> ValueSet? {
+        wanted.best(of: valueSets[wanted.url] ?? []) {
+            Canonical(url: wanted.url, version: $0.resource["version"]?.string)
         }
     }
 }

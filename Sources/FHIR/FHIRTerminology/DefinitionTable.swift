@@ -24,6 +24,8 @@ package struct DefinitionTable: Sendable {
 
     package var urls: [String] { ranges.keys.sorted() }
 
+    func has(_ url: String) -> Bool { ranges[url] != nil }
+
     /// nil if the table lacks the URL or has another version of it.
     package func resource(_ canonical: Canonical) -> JSONValue? {
         guard let range = ranges[canonical.url] else { return nil }

@@ -1,13 +1,16 @@
 import JSON
+import SNOMED
 
-/// Code systems and value sets: the stored ones first, then those built in from R4.
+/// Code systems and value sets: those of the request first, then the editions of the release, the
+/// stored ones, and those built in from R4.
 ///
 /// Methods throw `TerminologyError`, or the error of the source unchanged.
 package struct Terminology {
     static let coreCodeSystems = DefinitionTable(CoreCodeSystemTable.text)
     static let coreValueSets = DefinitionTable(CoreValueSetTable.text)
+    private static let builtIn = DefinitionCache<Bool>()
 
-    private let source: any DefinitionSource
+    let source: any DefinitionSource
     private let cache: TerminologyCache
 
     /// Receives the number of rules and concepts that are examined. It ends the work by throwing an error other than
@@ -17,15 +20,52 @@ package struct Terminology {
     /// These take precedence, and are not cached.
     package var contained = ContainedTerminology()
 
-    /// - Parameter cache: must only ever be used with sources that hold the same definitions.
+    var settings = Settings()
+
+    /// - Parameter cache: must only ever be used with sources that hold the same stored
+    ///   definitions. Their releases may differ.
     package init(source: any DefinitionSource, cache: TerminologyCache = TerminologyCache()) {
         self.source = source
         self.cache = cache
     }
 
-    /// nil if the codes of the system are not loaded.
-    package func codeSystem(_ canonical: Canonical) throws -> CodeSystem? {
-        if let local = contained.codeSystems[canonical] { return local }
+    /// Returns a copy whose work is also bound by `TerminologyLimits.stepsMax`.
+    func metered() -> Self {
+        var (copy, meter): (Self, Meter) = (self, Meter())
+        copy.charge = { [charge] in
+            try charge($0)
+            try meter.charge($0)
+        }
+        return copy
+    }
+
+    // MARK: Code systems
+
+    /// Whether a code system is loaded in full and lacks the code.
+    package func lacks(_ code: String, in canonical: Canonical) throws -> Bool {
+        try lexicon(canonical)?.member(code, charge: charge).isInvalid == true
+    }
+
+    /// Returns nil if the codes of the system are not loaded.
+    func vocabulary(_ canonical: Canonical) throws -> (any Vocabulary)? {
+        if contained.codeSystem(canonical) == nil, Canonical.isOfRelease(canonical.url),
+            let release = try source.release(),
+            let edition = release.edition(system: canonical.url),
+            let found = EditionVocabulary(edition, version: canonical.version, cache: .of(release))
+        {
+            return found
+        }
+        return try codeSystem(canonical).flatMap { $0.about.content == "supplement" ? nil : $0 }
+    }
+
+    /// Finds a CodeSystem resource, which may be a supplement.
+    func codeSystem(_ canonical: Canonical) throws -> CodeSystem? {
+        if let local = contained.codeSystem(canonical) { return local }
+        if canonical.hasWildcard, let exact = canonical.best(of: try source.codeSystems(), \.self),
+            !exact.hasWildcard
+        {
+            return try codeSystem(exact)
+        }
         return try cache.codeSystems.value(for: canonical) {
             try source.definition("CodeSystem", url: canonical.url, version: canonical.version)
                 .flatMap(CodeSystem.init)
@@ -33,47 +73,97 @@ package struct Terminology {
         }
     }
 
-    package func valueSet(_ canonical: Canonical) throws -> ValueSet? {
-        if let local = contained.valueSets[canonical] { return local }
+    /// Whether this is a version of a code system that R4 defines, and so never changes.
+    static func isBuiltIn(_ system: Canonical) -> Bool {
+        coreCodeSystems.has(system.url)
+            && builtIn.value(for: system) { coreCodeSystems.resource(system) != nil } == true
+    }
+
+    /// Throws unless all are loaded.
+    func supplements(_ names: [Canonical]) throws -> [CodeSystem] {
+        try names.map { name in
+            if let found = try codeSystem(name), found.base != nil { return found }
+            throw TerminologyError(.notFound, "The supplement \(name) is not loaded.")
+        }
+    }
+
+    /// Adds those of the named and the global supplements that are of this code system.
+    func lexicon(_ vocabulary: any Vocabulary, supplements named: [CodeSystem]) throws -> Lexicon {
+        let system: Canonical = vocabulary.about.canonical
+        var lexicon = Lexicon(vocabulary: vocabulary)
+        for (index, supplement) in (named + contained.globalSupplements).enumerated() {
+            guard let base = supplement.base, base.url == system.url else { continue }
+            let own: Canonical = supplement.about.canonical
+            if system.fits(base) {
+                if lexicon.supplements.contains(where: { $0.about.canonical.url == own.url }) {
+                    continue
+                }
+                lexicon.supplements.append(supplement)
+            } else if index < named.count {
+                throw TerminologyError(.notFound, "The supplement \(own) is not for \(system).")
+            }
+        }
+        return lexicon
+    }
+
+    /// Finds a code system as the request's parameters choose and supplement it.
+    func lexicon(_ canonical: Canonical) throws -> Lexicon? {
+        let named: [CodeSystem] = try supplements(settings.values("useSupplement"))
+        let chosen = Canonical(
+            url: canonical.url, version: settings.version(for: canonical).version)
+        return try vocabulary(chosen).map { try lexicon($0, supplements: named) }
+    }
+
+    // MARK: Value sets
+
+    enum ValueSetReference {
+        case named(Canonical)
+        /// With a key, the result is cached under it.
+        case given(key: String?, () -> ValueSet)
+    }
+
+    func valueSet(_ canonical: Canonical) throws -> ValueSet? {
+        if let local = contained.valueSet(canonical) { return local }
         return try cache.valueSets.value(for: canonical) {
             let stored = try source.definition(
                 "ValueSet", url: canonical.url, version: canonical.version)
             return (stored ?? Self.coreValueSets.resource(canonical)).map(ValueSet.init)
+                ?? ValueSet(implicit: canonical.url)
         }
     }
 
-    /// Throws `notFound` if the system is not loaded or lacks the code.
-    package func lookup(
-        system: String, version: String? = nil, code: String
-    ) throws -> (system: CodeSystem, concept: CodeSystem.Concept) {
-        let codeSystem = try requireCodeSystem(Canonical(url: system, version: version))
-        guard let concept = codeSystem.concept(code) else {
-            throw TerminologyError(.notFound, "CodeSystem \(system) has no code '\(code)'.")
+    func composition(_ reference: ValueSetReference) throws -> Composition {
+        var fresh: (composition: Composition, usesRelease: Bool)?
+        func compose() throws -> Composition {
+            if let fresh { return fresh.composition }
+            let root: ValueSet
+            switch reference {
+            case .given(_, let make): root = make()
+            case .named(let name):
+                let canonical: Canonical = settings.completing(valueSet: name)
+                guard let found = try valueSet(canonical) else {
+                    throw TerminologyError.notLoaded("ValueSet", canonical)
+                }
+                root = found
+            }
+            var composer = Composer(self)
+            let composition: Composition = try composer.compose(root)
+            fresh = (composition, composer.usesRelease)
+            return composition
         }
-        return (codeSystem, concept)
-    }
-
-    /// The codes that `:below` and `:above` match. Both sets include the code itself. nil if the
-    /// system is not loaded, or is loaded in part, so that the sets would be incomplete. Throws `invalid` for a code
-    /// that the system lacks, since the codes below it are unknown.
-    package func subsumption(
-        system: String, code: String
-    ) throws -> (descendants: Set<String>, ancestors: Set<String>)? {
-        guard let found = try codeSystem(Canonical(system)), found.isComplete else { return nil }
-        guard found.concept(code) != nil else {
-            let loaded = Canonical(url: found.url, version: found.version)
-            throw TerminologyError(.invalid, "CodeSystem \(loaded) has no code '\(code)'.")
+        let name: (text: String?, kind: String) =
+            switch reference {
+            case .named(let canonical): (canonical.description, "n")
+            case .given(let key, _): (key, "g")
+            }
+        guard let text = name.text, !contained.hasDefinitions else { return try compose() }
+        let key = Canonical(url: text, version: cache.number + name.kind + settings.key)
+        let independent: Composition? = try cache.compositions.value(for: key) {
+            let composition: Composition = try compose()
+            return fresh?.usesRelease == true ? nil : composition
         }
-        return (found.descendants(of: code).union([code]), found.ancestors(of: code).union([code]))
-    }
-
-    func requireCodeSystem(_ canonical: Canonical) throws -> CodeSystem {
-        if let found = try codeSystem(canonical) { return found }
-        throw TerminologyError.notLoaded("CodeSystem", canonical)
-    }
-
-    func requireValueSet(_ canonical: Canonical) throws -> ValueSet {
-        if let found = try valueSet(canonical) { return found }
-        throw TerminologyError.notLoaded("ValueSet", canonical)
+        if let independent { return independent }
+        let owner: ReleaseCache = try source.release().map(ReleaseCache.of) ?? cache.withoutRelease
+        return try owner.compositions.value(for: key, load: compose) ?? compose()
     }
 }

@@ -12,22 +12,16 @@ private let nameUse = "url=http://hl7.org/fhir/ValueSet/name-use"
         terminology = try drugs([valueSet("urn:v", rules)])
     }
 
-    func expand(_ text: String) throws -> JSONValue {
-        try #require(terminology.expandOperation(query(text), timestamp: "2024")["expansion"])
-    }
-
     @Test func expandFiltersAndPages() throws {
-        func codes(_ text: String) throws -> [String]? {
-            try expand(nameUse + text)["contains"]?.array?.compactMap { $0["code"]?.string }
-        }
+        func codes(_ text: String) throws -> [String] { try terminology.codes(nameUse + text) }
         #expect(
             try codes("") == [
                 "usual", "official", "temp", "nickname", "anonymous", "old", "maiden",
             ])
         #expect(try codes("&offset=5&count=1") == ["old"])
         #expect(try codes("&filter=MARRIAGE name") == ["maiden"])
-        #expect(try codes("&count=0") == nil)
-        #expect(try expand(nameUse + "&count=0")["total"] == 7)
+        #expect(try terminology.expansion(nameUse + "&count=0")["contains"] == nil)
+        #expect(try terminology.expansion(nameUse + "&count=0")["total"] == 7)
     }
 
     @Test(arguments: [
@@ -38,39 +32,42 @@ private let nameUse = "url=http://hl7.org/fhir/ValueSet/name-use"
     ])
     func expandRejectsBadParameters(text: String, kind: TerminologyError.Kind) {
         #expect(
-            failure { try terminology.expandOperation(query(text), timestamp: "2024") } == kind)
+            failure { try terminology.expansion(text) } == kind)
     }
 
     @Test func lookupReturnsTheRequestedProperties() throws {
-        let result = try terminology.lookupOperation(
+        let result = try terminology.perform(
+            .lookup,
             query("system=urn:d&code=penicillin&property=parent"))
         let expected = try json(
             """
             [{'name':'name','valueString':'Drugs'},{'name':'version','valueString':'2'},
-             {'name':'display','valueString':'Pénicilline G'},{'name':'property','part':[
+             {'name':'display','valueString':'Pénicilline G'},
+             {'name':'code','valueCode':'penicillin'},{'name':'system','valueUri':'urn:d'},
+             {'name':'property','part':[
                {'name':'code','valueCode':'parent'},{'name':'value','valueCode':'antibiotic'}]}]
             """)
         #expect(result["parameter"] == expected)
-        #expect(failure { try terminology.lookupOperation(query("coding=urn:d|x")) } == .notFound)
-        #expect(failure { try terminology.lookupOperation(query("code=x")) } == .invalid)
+        #expect(failure { try terminology.perform(.lookup, query("coding=urn:d|x")) } == .notFound)
+        #expect(failure { try terminology.perform(.lookup, query("code=x")) } == .invalid)
     }
 
     @Test(arguments: [
         ("code=aspirin", true), ("coding=urn:d|aspirin", true), ("coding=urn:d|x", false),
-        ("coding=urn:other|aspirin", false), ("code=drug", false),
-        ("code=drug&abstract=true", true), ("code=penicillin&display=pénicilline  g", true),
+        ("coding=urn:other|aspirin", false), ("code=drug&abstract=false", false),
+        ("code=drug", true), ("code=penicillin&display=pénicilline g", true),
         ("code=penicillin&display=Penisilin", true), ("code=penicillin&display=Aspirin", false),
     ])
     func validateCodeChecksCodeAndDisplay(text: String, isValid: Bool) throws {
         for result in [
-            try terminology.validateCodeInValueSet(query("url=urn:v&" + text)),
-            try terminology.validateCodeInCodeSystem(query("url=urn:d&" + text)),
+            try terminology.perform(.validateInValueSet, query("url=urn:v&" + text)),
+            try terminology.perform(.validateInCodeSystem, query("url=urn:d&" + text)),
         ] {
             #expect(result["parameter"]?.array?.first?["valueBoolean"] == .bool(isValid))
         }
     }
 
-    @Test func oneValidCodingIsEnoughAndAnOpenResultIsAnError() throws {
+    @Test func oneValidCodingIsEnoughAndAnOpenResultNamesItsCause() throws {
         func validate(_ code: String) throws -> JSONValue {
             let body = try json(
                 """
@@ -78,9 +75,12 @@ private let nameUse = "url=http://hl7.org/fhir/ValueSet/name-use"
                  {'name':'codeableConcept','valueCodeableConcept':{'coding':[
                    {'system':'urn:missing','code':'a'},{'system':'urn:d','code':'\(code)'}]}}]}
                 """)
-            return try terminology.validateCodeInValueSet(OperationParameters(resource: body))
+            return try terminology.perform(
+                .validateInValueSet, OperationParameters(parameters: body["parameter"]?.array ?? [])
+            )
         }
         #expect(try validate("aspirin")["parameter"]?.array?.first?["valueBoolean"] == true)
-        #expect(failure { try validate("x") } == .notFound)
+        #expect(try validate("x").output("result") == "false")
+        #expect(try validate("x").output("x-caused-by-unknown-system") == "urn:missing")
     }
 }

@@ -1,4 +1,5 @@
 import FHIRTerminology
+import Foundation
 import JSON
 import Testing
 
@@ -36,10 +37,17 @@ func failure(_ body: () throws -> Any) -> TerminologyError.Kind? {
     }
 }
 
-func query(_ text: String) -> OperationParameters {
-    OperationParameters(
-        query: text.split(separator: "&").map {
-            let parts = $0.split(separator: "=", maxSplits: 1)
-            return (String(parts[0]), String(parts[1]))
-        })
+/// Published test data, if it lies beside the checkout.
+enum SharedData {
+    static let root = (0..<5).reduce(URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()) {
+        url, _ in url.deletingLastPathComponent()
+    }.appendingPathComponent("shared/fhir")
+
+    static let isPresent = FileManager.default.fileExists(atPath: root.path + "/terminology")
+
+    static func json(at path: String) throws -> JSONValue {
+        let bytes = Array(try Data(contentsOf: root.appendingPathComponent(path)))
+        return try JSONParser.parse(
+            bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? Array(bytes[3...]) : bytes)
+    }
 }

@@ -14,6 +14,9 @@ private let composeCases: [(String, String)] = [
     (filter("concept", "descendent-of", "antibiotic"), "penicillin amoxicillin"),
     (filter("concept", "is-not-a", "antibiotic"), "drug aspirin water"),
     (filter("concept", "generalizes", "penicillin"), "drug antibiotic penicillin"),
+    (filter("concept", "child-of", "drug"), "antibiotic aspirin"),
+    (filter("concept", "descendent-leaf", "drug"), "aspirin amoxicillin"),
+    (filter("code", "regex", "(a*)*.*in"), "penicillin aspirin amoxicillin"),
     (filter("form", "=", "tablet"), "aspirin"),
     (filter("parent", "=", "drug"), "antibiotic aspirin"),
     (filter("code", "in", "water, aspirin"), "aspirin water"),
@@ -37,7 +40,7 @@ private let composeCases: [(String, String)] = [
             valueSet("urn:v", "'compose':{\(compose)}"), valueSet("urn:two", "'compose':{\(two)}"),
             valueSet("urn:drugs", "'compose':{\(filter("concept", "is-a", "drug"))}"),
         ])
-        let codes = try terminology.expand(url: "urn:v").members.map { $0.code }
+        let codes = try terminology.codes("url=urn:v")
         #expect(codes.joined(separator: " ") == expected)
         for code in ["drug", "antibiotic", "penicillin", "amoxicillin", "aspirin", "water", "x"] {
             for system in ["urn:d", nil] {
@@ -51,8 +54,7 @@ private let composeCases: [(String, String)] = [
     @Test func builtInValueSetsAgreeWithTheSchema() throws {
         var compared = 0
         for expected in Schema.r4.valueSets where expected.isEnumerated {
-            let members = try builtIn.expand(url: expected.url + "|4.0.1").members
-            let codes = Set(members.filter { !$0.isAbstract }.map { $0.code })
+            let codes = Set(try builtIn.codes("url=\(expected.url)|4.0.1&excludeNotForUI=true"))
             #expect(codes == Set(expected.includes.flatMap { $0.codes }), "\(expected.url)")
             compared += 1
         }
@@ -63,7 +65,7 @@ private let composeCases: [(String, String)] = [
         // This example filters on a property that its code system does not have.
         let urls = Terminology.coreValueSets.urls.filter { !$0.hasSuffix("/example-filter") }
         let kinds = urls.map { url in
-            failure { try builtIn.expand(url: url) }
+            failure { try builtIn.expansion("count=0&url=" + url) }
         }
         #expect(kinds.count { $0 == nil } > 1000)
         #expect(kinds.count { $0 != nil && $0 != .notFound } == 0)
@@ -72,8 +74,8 @@ private let composeCases: [(String, String)] = [
     @Test func aStoredDefinitionReplacesTheBuiltInOne() throws {
         let url = "http://hl7.org/fhir/ValueSet/name-use"
         let stored = try drugs([valueSet(url, "'compose':{\(filter("form", "=", "tablet"))}")])
-        #expect(try stored.expand(url: url).total == 1)
-        #expect(failure { try builtIn.expand(url: url + "|9") } == .notFound)
+        #expect(try stored.codes("url=" + url) == ["aspirin"])
+        #expect(failure { try builtIn.codes("url=\(url)|9") } == .notFound)
     }
 
     @Test func aMissingSystemMattersOnlyForItsOwnCodes() throws {
@@ -88,7 +90,7 @@ private let composeCases: [(String, String)] = [
         #expect(try test("urn:d", "drug") == .notMember)
         #expect(try test("urn:missing", "out") == .notMember)
         #expect(try test("urn:missing", "a") == .unknown("CodeSystem urn:missing is not loaded."))
-        #expect(failure { try terminology.expand(url: "urn:v") } == .notFound)
+        #expect(failure { try terminology.codes("url=urn:v") } == .notFound)
     }
 
     @Test func anExistingExpansionIsUsedOnlyIfComplete() throws {
@@ -98,12 +100,12 @@ private let composeCases: [(String, String)] = [
                 "urn:all", "'compose':{'include':[{'system':'urn:s'}]},'expansion':{\(contains)}"),
             valueSet("urn:page", "'expansion':{'total':2,\(contains)}"),
         ])
-        #expect(try terminology.expand(url: "urn:all").members.map { $0.code } == ["a"])
+        #expect(try terminology.codes("url=urn:all") == ["a"])
         #expect(
             try terminology.contains(system: "urn:s", code: "a", valueSet: "urn:all") == .member)
         #expect(
             try terminology.contains(system: nil, code: "b", valueSet: "urn:page") != .notMember)
-        #expect(failure { try terminology.expand(url: "urn:page") } == .notSupported)
+        #expect(failure { try terminology.codes("url=urn:page") } == .notSupported)
     }
 
     @Test func cyclesAndLimitsAreErrors() throws {
@@ -116,13 +118,13 @@ private let composeCases: [(String, String)] = [
             (0..<40).map { try importing("urn:\($0)", "urn:\($0 + 1)") } + [
                 importing("urn:loop", "urn:loop"),
                 valueSet("urn:large", "'compose':{'include':[\(large)]}"),
-                valueSet("urn:regex", "'compose':{\(filter("code", "regex", "a.*"))}"),
+                valueSet("urn:regex", "'compose':{\(filter("code", "regex", "(a"))}"),
             ])
-        #expect(failure { try terminology.expand(url: "urn:loop") } == .invalid)
-        #expect(failure { try terminology.expand(url: "urn:0") } == .tooCostly)
-        #expect(failure { try terminology.expand(url: "urn:large") } == .tooCostly)
-        #expect(failure { try terminology.expand(url: "urn:regex") } == .notSupported)
-        #expect(try terminology.expand(url: "urn:large", options: .init(count: 1)).total == 10_001)
+        #expect(failure { try terminology.codes("url=urn:loop") } == .processing)
+        #expect(failure { try terminology.codes("url=urn:0") } == .tooCostly)
+        #expect(failure { try terminology.codes("url=urn:large") } == .tooCostly)
+        #expect(failure { try terminology.codes("url=urn:regex") } == .invalid)
+        #expect(try terminology.expansion("url=urn:large&count=1")["total"] == 10_001)
         #expect(try terminology.contains(system: nil, code: "a", valueSet: "urn:0") != .notMember)
     }
 
@@ -135,18 +137,10 @@ private let composeCases: [(String, String)] = [
         }
         let url = "http://hl7.org/fhir/ValueSet/name-use"
         let terminology = Terminology(source: Broken())
-        #expect(throws: Broken.self) { try terminology.expand(url: url) }
+        #expect(throws: Broken.self) { try terminology.codes("url=" + url) }
         #expect(throws: Broken.self) {
             try terminology.contains(system: nil, code: "old", valueSet: url)
         }
-    }
-
-    @Test func subsumptionFollowsNestingAndParentProperties() throws {
-        let sets = try drugs().subsumption(system: "urn:d", code: "penicillin")
-        #expect(sets?.descendants == ["penicillin", "amoxicillin"])
-        #expect(sets?.ancestors == ["penicillin", "antibiotic", "drug"])
-        #expect(try drugs().subsumption(system: "http://snomed.info/sct", code: "1") == nil)
-        #expect(failure { try drugs().subsumption(system: "urn:d", code: "x") as Any } == .invalid)
     }
 
     @Test(arguments: ["1", "2"])
@@ -159,8 +153,10 @@ private let composeCases: [(String, String)] = [
                 "'compose':{\(filter("constraint", "=", "<< drug"))},'expansion':{\(stored)}")
         ])
         #expect(
-            failure { try terminology.expand(url: "urn:v") }
+            failure { try terminology.codes("url=urn:v") }
                 == (version == "2" ? nil : .notSupported))
+        let found = try terminology.contains(system: "urn:d", code: "water", valueSet: "urn:v")
+        #expect((found == .member) == (version == "2"))
     }
 
     @Test func aNationalEditionOfSNOMEDComesAfterTheInternationalOne() {

@@ -1,0 +1,229 @@
+import FHIRPath
+import JSON
+import SNOMED
+
+/// A `compose.include.filter` (R4 value set `filter-operator`, with R5's additions).
+struct ConceptFilter: Sendable {
+    let property: String
+    let operation: String
+    let value: String
+    private let unknownModifier: String?
+
+    init(_ entry: JSONValue) {
+        let modifiers: [JSONValue] = entry.items("modifierExtension")
+        func isOperator(_ entry: JSONValue) -> Bool {
+            entry["url"] == .string(JSONValue.r5Element + "ValueSet.compose.include.filter.op")
+        }
+        let extensions: [JSONValue] =
+            modifiers + entry.items("extension") + (entry["_op"]?.items("extension") ?? [])
+        property = entry["property"]?.string ?? ""
+        operation = extensions.first(where: isOperator)?.valueText ?? entry["op"]?.string ?? ""
+        value = entry["value"]?.string ?? ""
+        unknownModifier = modifiers.first { !isOperator($0) }.map { $0["url"]?.string ?? "" }
+    }
+
+    /// The items of a list for `in` and `not-in`.
+    var values: [String] { value.split(separator: ",").map { String($0.drop { $0.isWhitespace }) } }
+
+    private var isOnCode: Bool { property == "concept" || property == "code" }
+
+    /// - Parameter followsHistory: lets a retired code of a hierarchy filter stand for its successors too.
+    func conditions(in lexicon: Lexicon, followsHistory: Bool, charge: Charge) throws -> [Condition]
+    {
+        let vocabulary: any Vocabulary = lexicon.vocabulary
+        try charge(1 + value.utf8.count / 16)
+        func fault(_ kind: TerminologyError.Kind, _ cause: String) -> TerminologyError {
+            TerminologyError(
+                kind, "vs-invalid",
+                "The filter '\(property) \(operation) \(value.prefix(500))' on "
+                    + "\(vocabulary.about.canonical.url) \(cause).")
+        }
+        if let unknownModifier {
+            throw fault(.businessRule, "has the unknown modifier extension \(unknownModifier)")
+        }
+        guard !value.isEmpty else { throw fault(.invalid, "has no value") }
+        if let own = try vocabulary.condition(for: self, charge: charge) { return [own] }
+        func root() throws(TerminologyError) -> Concept {
+            if let concept = vocabulary.concept(value) { return concept }
+            throw .unknownCode(value, in: vocabulary.about.canonical)
+        }
+        func roots() throws -> [Concept] {
+            guard followsHistory, let edition = (vocabulary as? EditionVocabulary)?.edition else {
+                return [try root()]
+            }
+            return try vocabulary.closure(of: root(), along: edition.successors, charge: charge)
+                .sorted()
+        }
+        switch (isOnCode ? "concept" : property, operation) {
+        case ("concept", "is-a"): return [.below(try roots())]
+        case ("concept", "is-not-a"): return [.not(.below(try roots()))]
+        case ("concept", "generalizes"): return [.above(try roots())]
+        case ("concept", "descendent-of"):
+            return [.below(try roots()), .not(.among(ConceptSet([try root()])))]
+        case ("concept", "descendent-leaf"):
+            let root: Concept = try root()
+            return [
+                .below([root]),
+                .test { one, _ in one != root && vocabulary.children(of: one).isEmpty },
+            ]
+        case ("concept", "child-of"), ("parent", "="): return [.children(of: try root())]
+        case ("concept", "="), ("concept", "in"), ("concept", "not-in"):
+            let codes: [String] = operation == "=" ? [value] : values
+            let named = Condition.among(ConceptSet(codes.compactMap(vocabulary.concept)))
+            return [named.negated(if: operation == "not-in")]
+        case ("inactive", "=") where Bool(value) != nil:
+            return [Condition.among(vocabulary.active).negated(if: value == "true")]
+        default: break
+        }
+        guard let read = reader(in: lexicon) else { throw fault(.notSupported, "is not supported") }
+        switch operation {
+        case "=", "in", "not-in":
+            let wanted: Set<String> = Set(operation == "=" ? [value] : values)
+            return [.test { try wanted.isDisjoint(with: read($0, $1)) == (operation == "not-in") }]
+        case "exists": return [.test { try read($0, $1).isEmpty == (value == "false") }]
+        case "regex":
+            let pattern: RegularExpression
+            do { pattern = try RegularExpression(value) } catch {
+                throw fault(.invalid, "is refused: \(error)")
+            }
+            try charge(FHIRPathLimits.regexSizeMax / 16)
+            return [
+                .test { concept, charge in
+                    try read(concept, charge).contains { try pattern.matches($0, charge: charge) }
+                }
+            ]
+        default: throw fault(.notSupported, "is not supported")
+        }
+    }
+
+    /// Returns the function that gives a concept's values, or nil for an unknown property.
+    private func reader(in lexicon: Lexicon) -> (@Sendable (Concept, Charge) throws -> [String])? {
+        let vocabulary: any Vocabulary = lexicon.vocabulary
+        if isOnCode { return { concept, _ in [vocabulary.code(of: concept)] } }
+        if property == "display" {
+            guard let edition = (vocabulary as? EditionVocabulary)?.edition else {
+                return { one, _ in vocabulary.display(of: one, in: nil).map { [$0.value] } ?? [] }
+            }
+            return { concept, _ in
+                edition.descriptions(of: concept)
+                    .filter { $0.isActive && $0.type != SCTID.definition }.map(\.term)
+            }
+        }
+        if ["parent", "child", "inactive", "definition"].contains(property)
+            || vocabulary.hasProperty(property)
+            || lexicon.supplements.contains(where: { $0.hasProperty(property) })
+        {
+            return { concept, charge in
+                try lexicon.member(concept).properties(wanted: { $0 == property }, charge: charge)
+                    .compactMap(\.value.text)
+            }
+        }
+        guard property == "notSelectable" else { return nil }
+        return { concept, _ in [String(vocabulary.abstract.contains(concept))] }
+    }
+}
+
+/// A compiled filter. It can test one code without computing its set.
+indirect enum Condition: Sendable {
+    /// The concepts and their descendants.
+    case below([Concept])
+    case above([Concept])
+    case children(of: Concept)
+    case among(ConceptSet)
+    case referenceSets([ReferenceSet], others: Set<Concept>)
+    case constraint(ConceptConstraint)
+    case test(@Sendable (Concept, Charge) throws -> Bool)
+    case not(Condition)
+    /// All concepts pass.
+    case expressions(areAllowed: Bool)
+
+    func negated(if isNegated: Bool) -> Condition { isNegated ? .not(self) : self }
+
+    /// Whether its set is found by testing each candidate.
+    var scans: Bool { if case .test = self { true } else { false } }
+
+    func holds(for concept: Concept, in vocabulary: any Vocabulary, charge: Charge) throws -> Bool {
+        switch self {
+        case .below(let roots):
+            try roots.contains { try vocabulary.subsumes($0, concept, charge: charge) }
+        case .above(let roots):
+            try roots.contains { try vocabulary.subsumes(concept, $0, charge: charge) }
+        case .children(let parent): vocabulary.parents(of: concept).contains(parent)
+        case .among(let set): set.contains(concept)
+        case .referenceSets(let sets, let others):
+            others.contains(concept) || sets.contains { $0.contains(concept) }
+        case .constraint(let constraint): try constraint.contains(concept, charge: charge)
+        case .test(let test): try test(concept, charge)
+        case .not(let other): try !other.holds(for: concept, in: vocabulary, charge: charge)
+        case .expressions: true
+        }
+    }
+
+    func holds(for expression: ConceptExpression, in edition: Edition, charge: Charge) throws
+        -> Bool
+    {
+        func subsumes(_ a: ConceptExpression, _ b: ConceptExpression) throws -> Bool {
+            do {
+                let outcome = try a.subsumption(of: b, in: edition, charge: charge)
+                return outcome == .subsumes || outcome == .equivalent
+            } catch let error as LanguageError where error.kind == .undecidable {
+                return false
+            }
+        }
+        return switch self {
+        case .below(let roots): try roots.contains { try subsumes(.init($0), expression) }
+        case .above(let roots): try roots.contains { try subsumes(expression, .init($0)) }
+        case .constraint(let constraint): try constraint.contains(expression, charge: charge)
+        case .not(let other): try !other.holds(for: expression, in: edition, charge: charge)
+        case .expressions(let areAllowed): areAllowed
+        case .children, .among, .referenceSets, .test: false
+        }
+    }
+
+    /// Returns the candidates for which the condition holds.
+    func select(from candidates: ConceptSet, in vocabulary: any Vocabulary, charge: Charge) throws
+        -> ConceptSet
+    {
+        try charge(vocabulary.setSteps)
+        var found = ConceptSet()
+        switch self {
+        case .below(let roots):
+            for root in roots {
+                found.formUnion(try vocabulary.descendants(of: root, charge: charge))
+            }
+        case .above(let roots):
+            for root in roots {
+                let above = try vocabulary.closure(
+                    of: root, along: vocabulary.parents, charge: charge)
+                found.formUnion(ConceptSet(above))
+            }
+        case .children(let parent):
+            let children: [Concept] = vocabulary.children(of: parent)
+            try charge(children.count)
+            found = ConceptSet(children)
+        case .among(let set): found = set
+        case .referenceSets(let sets, let others):
+            found = ConceptSet(others)
+            for set in sets {
+                try charge(set.members.count)
+                found.formUnion(set.concepts)
+            }
+        case .constraint(let constraint): found = try constraint.concepts(charge: charge)
+        case .test(let test):
+            try charge(candidates.count)
+            for concept in candidates where try test(concept, charge) { found.insert(concept) }
+        case .not(let other):
+            return candidates.subtracting(
+                try other.select(from: candidates, in: vocabulary, charge: charge))
+        case .expressions: return candidates
+        }
+        return found.intersection(candidates)
+    }
+}
+
+extension Edition {
+    /// The concepts that the historical associations of a retired concept lead to.
+    func successors(of concept: Concept) -> [Concept] {
+        isActive(concept) ? [] : associations(from: concept).map(\.target)
+    }
+}
