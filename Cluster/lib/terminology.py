@@ -1,6 +1,7 @@
 """Writes invented releases of SNOMED CT (RF2) and dm+d: a small sample, and one with the UK edition's shape.
 
-They hold no licensed content. Every identifier is invented, apart from those that RF2's structure needs.
+Every identifier is invented, apart from those that RF2's structure needs and four products of dm+d, which is public sector
+information licensed under the Open Government Licence v3.0.
 To write a large one: python3 Cluster/lib/terminology.py release.zip --concepts 1200000
 """
 
@@ -64,6 +65,9 @@ MORPHINE_VTM, MORPHINE_VMP, MORPHINE_AMP, MORPHINE_VMPP, MORPHINE_AMPP, MORPHINE
 (AMOXICILLIN_VTM, AMOXICILLIN_VMP, AMOXICILLIN_AMP, AMOXICILLIN_VMPP, AMOXICILLIN_AMPP,
  AMOXICILLIN_PREVIOUS_VMP) = map(sctid, range(50, 56))
 SUPPLIER = sctid(60)
+# The sample's prescriptions are for these VMPs, which are not controlled.
+MEDICINES = (("39732311000001104", "Amoxicillin 250mg capsules"), ("322237000", "Paracetamol 500mg soluble tablets"),
+             ("324252006", "Azithromycin 250mg capsules"), ("317971007", "Furosemide 20mg tablets"))
 
 _MEMBER = "refsetId referencedComponentId"
 _FILES = {
@@ -138,7 +142,11 @@ def sample_version(date: str = SAMPLE_DATE) -> str:
 
 
 def write_sample(folder: Path, date: str = SAMPLE_DATE, *, extra_concept: bool = False) -> Path:
-    """Writes the sample into the subfolders `snomed` and `dmd` of a new folder, and returns that folder."""
+    """Writes the sample into the subfolders `snomed` and `dmd` of a folder, and returns it. It replaces an earlier sample."""
+    # Files of another date have other names. The check spares a real release in the same folder.
+    if any(MODULE in path.read_text("utf-8") for path in folder.glob("snomed/Snapshot/*/sct2_Concept_*.txt")):
+        for earlier in [*folder.glob("snomed/Snapshot/**/*MONOSnapshot*.txt"), *folder.glob("dmd/f_*.xml")]:
+            earlier.unlink()
     with Snapshot(folder / "snomed", date, MODULE, (GB_ENGLISH,)) as rf2:
         rf2.dependency(MODULE)
         rf2.concept(ROOT, "Sample concept", "root")
@@ -190,6 +198,10 @@ def _write_sample_dmd(folder: Path, date: str) -> None:
         parts["AMPS"] += _record("AMP", APID=amp, VPID=vmp, NM=product, DESC=f"{product} (Sample Ltd)", SUPPCD=SUPPLIER)
         parts["VMPPS"] += _record("VMPP", VPPID=vmpp, NM=f"{product} 28", VPID=vmp)
         parts["AMPPS"] += _record("AMPP", APPID=ampp, NM=f"{product} (Sample Ltd) 28", VPPID=vmpp, APID=amp)
+    for vmp, product in MEDICINES:
+        moiety = {"VTMID": AMOXICILLIN_VTM} if product.startswith("Amoxicillin") else {}
+        parts["VMPS"] += _record("VMP", VPID=vmp, **moiety, NM=product)
+        parts["CONTROL_DRUG_INFO"] += _record("CONTROL_INFO", VPID=vmp, CATCD="0000")
     parts["SUPPLIER"] = _record("INFO", CD=SUPPLIER, DESC="Sample Ltd")
     parts["CONTROL_DRUG_CATEGORY"] = (_record("INFO", CD="0000", DESC="No Controlled Drug Status")
                                       + _record("INFO", CD="0002", DESC="Schedule 2 (CD)"))
@@ -309,7 +321,11 @@ def _generate(rf2: Snapshot, count: int, chance: random.Random) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Writes an invented, zipped release with the UK edition's shape.")
     parser.add_argument("path", type=Path)
+    parser.add_argument("--sample", action="store_true", help="write the small sample into the folder PATH instead")
     parser.add_argument("--concepts", type=int, default=1_200_000)
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
-    write_generated(options.path, options.concepts, options.seed)
+    if options.sample:
+        write_sample(options.path)
+    else:
+        write_generated(options.path, options.concepts, options.seed)
