@@ -618,6 +618,7 @@ let package = Package(
             ["FHIRSchema", "FHIRTerminology", "JSON", "SNOMED", "TerminologyImport"]),
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
         test("FHIRToolsTests", ["TextFiles", "FHIRTools", "JSON", "NHSRecords", "Primitives"]),
+        test("TerminologyImportTests", ["Primitives", "SNOMED", "TerminologyImport"]),
         test("XMLReadingTests", ["XMLReading"]),
         test("YAMLReadingTests", ["YAMLReading", "Primitives"]),
         test("FHIRCoreTests", ["FHIRCore", "JSON"]),

@@ -1,4 +1,4 @@
-"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR, document, backup, YAML or MANIFEST parsers.
+"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR, document, backup, terminology, YAML or MANIFEST parsers.
 
 Only the modules under test and the harness are instrumented. They are linked against the rest of
 an existing debug build, so NIO and BoringSSL are not compiled again and that build is not changed.
@@ -19,10 +19,11 @@ import fuzz_fhir
 import fuzz_manifest
 import fuzz_recovery
 import fuzz_requests
+import fuzz_terminology
 import fuzz_yaml
 
 ROOT = Path(__file__).resolve().parents[2]
-INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288, "documents": 8192, "requests": 2048}
+INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288, "documents": 8192, "requests": 2048, "terminology": 16384}
 SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/Unit/RPCTests/Fuzzing", "Tests/Fuzz")
 
 
@@ -68,7 +69,8 @@ def build(debug: Path, fuzzer: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="Cluster/run fuzz", description=__doc__)
     parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
-    parser.add_argument("--target", choices=("http2", "fhir", "documents", "requests", "recovery", "yaml", "manifest"), default="http2",
+    parser.add_argument("--target", choices=("http2", "fhir", "documents", "requests", "recovery", "yaml", "manifest",
+                                             "terminology"), default="http2",
                         help="what to fuzz")
     parser.add_argument("--minutes", type=float, default=10, help="run time; 0 only builds")
     parser.add_argument("--dir", type=Path, default=ROOT / ".build" / "fuzz",
@@ -101,6 +103,9 @@ def main() -> int:
         elif options.target == "yaml":
             fuzz_yaml.write_seeds(folder / "corpus")
             fuzz_fhir.build(options.bin, fuzzer, fuzz_yaml.INSTRUMENTED, fuzz_yaml.HARNESS)
+        elif options.target == "terminology":
+            fuzz_fhir.build(options.bin, fuzzer, fuzz_terminology.INSTRUMENTED, fuzz_terminology.HARNESS, "spinectl")
+            fuzz_terminology.write_seeds(folder / "corpus", fuzzer)
         elif options.target == "manifest":
             fuzz_manifest.write_seeds(folder / "corpus")
             fuzz_manifest.build(fuzzer)

@@ -68,6 +68,13 @@ struct EditionBuilder {
         let identifiers: [EditionRows.MemberRow] = known(rows.identifiers, "identifiers") {
             [$0.component]
         }
+        let lost: Int = members.count {
+            $0.state.isActive && Association.historical.contains($0.set)
+                && !rows.fields(of: $0).isEmpty && numbering.numbers[rows.value(0, of: $0)] == nil
+        }
+        if lost > 0 {
+            notes.append("\(lost) historical associations lead to no concept in the files")
+        }
         if rows.areFromRF2 {
             try requireFew("an active is-a relationship") { [numbering, concepts] in
                 concepts[$0].state.isActive && concepts[$0].id != SCTID.root

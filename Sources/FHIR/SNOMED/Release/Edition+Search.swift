@@ -41,7 +41,7 @@ extension Edition {
         let end: Int = start + min(max(count, 0), total - start)
         if start == end { return ([], total) }
         var ranked: [Concept] = lightest(max(end, Self.rerankedCount), of: found, total: total)
-        let prefixes: [[UInt8]] = Words.of(text)
+        let prefixes: [[UInt8]] = Array(Set(Words.of(text)))
         var term: [UInt8] = []
         let best: [(score: Int, concept: Concept)] = ranked.prefix(Self.rerankedCount).map {
             (score(of: $0, for: prefixes, term: &term), $0)
