@@ -151,8 +151,11 @@ func refusal(_ body: () throws -> Any) -> String {
             try compile(text), edition.concept(id: Clinic.id("swollenLung"))!
         )
         var units = 0
-        #expect(try !constraint.contains(concept) { units += $0 })
-        #expect((100..<2000).contains(units))
+        let isMember = try constraint.contains(concept) {
+            units += $0
+            try #require(units < 2000)
+        }
+        #expect(!isMember && units > 100)
         #expect(throws: CancellationError.self) {
             try constraint.concepts { _ in throw CancellationError() }
         }
