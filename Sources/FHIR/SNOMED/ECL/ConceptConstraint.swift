@@ -11,13 +11,25 @@ package struct ConceptConstraint: Sendable {
     package static let keptSetsMax: Int = 64
 
     package let edition: Edition
+    /// The number of bit sets that the constraint keeps, which are most of its memory.
+    package let keptSetCount: Int
     private let plan: Plan
 
+    /// - Parameter followsHistory: Lets an inactive focus concept also stand for the concepts that
+    ///   its historical associations lead to, so that an old value set still finds records. This
+    ///   does not apply after MINUS or `^`, or in tops, bottoms, attributes and filters.
     /// - Throws: `LanguageError`, or the error of `charge`.
-    package init(_ text: String, in edition: Edition, charge: Charge) throws {
+    package init(_ text: String, in edition: Edition, followsHistory: Bool = false, charge: Charge)
+        throws
+    {
         let syntax: ConstraintSyntax = try ConstraintSyntax(parsing: text)
         self.edition = edition
-        plan = try Evaluator.run(in: edition, charge) { try ConstraintCompiler($0).plan(syntax) }
+        (plan, keptSetCount) = try Evaluator.run(in: edition, charge) {
+            let compiler = ConstraintCompiler($0)
+            let widened: ConstraintSyntax =
+                followsHistory ? try compiler.withSuccessors(syntax) : syntax
+            return (try compiler.plan(widened), compiler.keptCount)
+        }
     }
 
     package func concepts(charge: Charge) throws -> ConceptSet {

@@ -6,7 +6,7 @@ final class ConstraintCompiler {
 
     let evaluator: Evaluator
     var edition: Edition { evaluator.edition }
-    private var keptCount: Int = 0
+    private(set) var keptCount: Int = 0
     private var rememberedCount: Int = 0
 
     init(_ evaluator: Evaluator) { self.evaluator = evaluator }
@@ -41,6 +41,25 @@ final class ConstraintCompiler {
         case .descriptionFilters(let all): return .descriptionFilters(try filters(Self.active(all)))
         case .history(let syntax, let sets):
             return .history(of: try operand(syntax), associations: try associations(sets))
+        }
+    }
+
+    /// Adds to each inactive focus concept those that stand for it now.
+    func withSuccessors(_ syntax: Syntax) throws -> Syntax {
+        switch syntax {
+        case .concept(let id):
+            let all: [Concept] = try evaluator.reach(from: [edition.knownConcept(id)]) {
+                edition.isActive($0) ? [] : edition.associations(from: $0).map(\.target)
+            }
+            return .either(all.map { .concept(edition.id(of: $0)) })
+        case .related(let relation, let inner):
+            return .related(relation, to: try withSuccessors(inner))
+        case .all(let operands): return .all(try operands.map(withSuccessors))
+        case .either(let operands): return .either(try operands.map(withSuccessors))
+        case .minus(let kept, let removed): return .minus(try withSuccessors(kept), removed)
+        case .history(let inner, let sets):
+            return .history(of: try withSuccessors(inner), associations: sets)
+        default: return syntax
         }
     }
 

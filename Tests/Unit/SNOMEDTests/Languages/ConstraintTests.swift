@@ -76,6 +76,20 @@ func refusal(_ body: () throws -> Any) -> String {
         }
     }
 
+    @Test func anInactiveFocusStandsForItsSuccessorsOnRequest() throws {
+        func count(_ text: String, _ followsHistory: Bool) throws -> Int {
+            try ConceptConstraint(Clinic.text(text), in: edition, followsHistory: followsHistory) {
+                _ in
+            }
+            .concepts { _ in }.count
+        }
+        #expect(try count("<< $retired", false) == 1)
+        #expect(try count("<< $retired", true) == 4)
+        #expect(try count("(<< $retired : $form = *) OR $liver", true) == 2)
+        #expect(try count("<< $illness MINUS << $retired", true) == 4)
+        #expect(try compile("> * OR (* . *)").keptSetCount == 2)
+    }
+
     @Test func refusalsNameTheCause() {
         let cases = [
             "": "syntax: Expected a SNOMED CT identifier of 6 to 18 digits at character 1 (the end",
