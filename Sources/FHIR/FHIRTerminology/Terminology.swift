@@ -61,15 +61,13 @@ package struct Terminology {
     /// Finds a CodeSystem resource, which may be a supplement.
     func codeSystem(_ canonical: Canonical) throws -> CodeSystem? {
         if let local = contained.codeSystem(canonical) { return local }
-        if canonical.hasWildcard, let exact = canonical.best(of: try source.codeSystems(), \.self),
-            !exact.hasWildcard
-        {
-            return try codeSystem(exact)
-        }
         return try cache.codeSystems.value(for: canonical) {
-            try source.definition("CodeSystem", url: canonical.url, version: canonical.version)
+            let exact: Canonical =
+                try canonical.best(of: canonical.hasWildcard ? source.codeSystems() : [], \.self)
+                ?? canonical
+            return try source.definition("CodeSystem", url: exact.url, version: exact.version)
                 .flatMap(CodeSystem.init)
-                ?? Self.coreCodeSystems.resource(canonical).flatMap(CodeSystem.init)
+                ?? Self.coreCodeSystems.resource(exact).flatMap(CodeSystem.init)
         }
     }
 
@@ -91,6 +89,7 @@ package struct Terminology {
     func lexicon(_ vocabulary: any Vocabulary, supplements named: [CodeSystem]) throws -> Lexicon {
         let system: Canonical = vocabulary.about.canonical
         var lexicon = Lexicon(vocabulary: vocabulary)
+        try charge(named.count + contained.globalSupplements.count)
         for (index, supplement) in (named + contained.globalSupplements).enumerated() {
             guard let base = supplement.base, base.url == system.url else { continue }
             let own: Canonical = supplement.about.canonical
@@ -158,7 +157,10 @@ package struct Terminology {
             }
         guard let text = name.text, !contained.hasDefinitions else { return try compose() }
         let key = Canonical(url: text, version: cache.number + name.kind + settings.key)
-        let independent: Composition? = try cache.compositions.value(for: key) {
+        let isPlain: Bool = settings.entries.isEmpty && settings.stated == nil
+        let independent: Composition? = try (isPlain ? cache.compositions : cache.variants).value(
+            for: key
+        ) {
             let composition: Composition = try compose()
             return fresh?.usesRelease == true ? nil : composition
         }

@@ -132,7 +132,9 @@ package final class CodeSystem: Vocabulary {
     func children(of concept: Concept) -> [Concept] { childLists[concept.number] }
     func element(of concept: Concept) -> JSONValue? { elements[concept.number] }
     func hasProperty(_ code: String) -> Bool { propertyURIs[code] != nil }
-    func condition(for filter: ConceptFilter, charge: Charge) -> Condition? { nil }
+    func condition(for filter: ConceptFilter, followsHistory: Bool, charge: Charge) -> Condition? {
+        nil
+    }
 
     func subsumes(_ ancestor: Concept, _ concept: Concept, charge: Charge) throws -> Bool {
         try closure(of: concept, along: parents, charge: charge).contains(ancestor)
@@ -143,9 +145,10 @@ package final class CodeSystem: Vocabulary {
     }
 
     func display(of concept: Concept, in language: String?) -> Designation? {
-        let all: [Designation] = designations(of: concept)
-        guard let language else { return all.first(where: \.isDisplay) }
-        return Designation.best(of: all, in: language)
+        if let language { return Designation.best(of: designations(of: concept), in: language) }
+        return elements[concept.number]["display"]?.string.map {
+            Designation(value: $0, language: about.language, isDisplay: true)
+        }
     }
 
     func designations(of concept: Concept) -> [Designation] {

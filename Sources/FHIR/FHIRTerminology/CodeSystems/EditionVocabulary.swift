@@ -94,41 +94,49 @@ struct EditionVocabulary: Vocabulary {
                 "display": $0.type == SCTID.synonym ? "Synonym" : "Fully specified name",
             ]
             return Designation(
-                value: $0.term, language: $0.language, use: use, isInactive: !$0.isActive)
+                value: $0.term, language: $0.language, use: use, isInactive: !$0.isActive,
+                isPreferred: $0.acceptabilities.contains { $0.acceptability == SCTID.preferred })
         }
     }
 
     // MARK: Filters
 
-    func condition(for filter: ConceptFilter, charge: Charge) throws -> Condition? {
+    func condition(for filter: ConceptFilter, followsHistory: Bool, charge: Charge) throws
+        -> Condition?
+    {
         switch (filter.property, filter.operation) {
         case ("constraint", "="), ("expression", "="):
-            return try constraint(filter.value, charge: charge)
+            return try constraint(filter.value, followsHistory, charge: charge)
         case ("expressions", "="): return .expressions(areAllowed: filter.value == "true")
         case ("concept", "in"), ("code", "in"): return try membership(filter.values, charge)
         case ("concept", "not-in"), ("code", "not-in"):
             return .not(try membership(filter.values, charge))
         case ("refset", "exists"):
             let sets: [Concept] = edition.referenceSets.compactMap { edition.concept(id: $0.id) }
-            return .among(ConceptSet(sets)).negated(if: filter.value == "false")
+            return .among(Set(sets)).negated(if: filter.value == "false")
         case (let name, "exists") where name.hasPrefix("mapped:"):
             let id: UInt64? = UInt64(name.dropFirst("mapped:".count))
             return (edition.identifierSchemes + edition.referenceSets).first { $0.id == id }
                 .map {
-                    Condition.referenceSets([$0], others: []).negated(if: filter.value == "false")
+                    Condition.among([], referenceSets: [$0]).negated(if: filter.value == "false")
                 }
         case (let name, "=") where SCTID.parse(name.utf8) != nil:
             let isConcept: Bool = concept(filter.value) != nil
-            return isConcept ? try constraint("*:\(name)=\(filter.value)", charge: charge) : nil
+            return isConcept
+                ? try constraint("*:\(name)=\(filter.value)", false, charge: charge) : nil
         default: return nil
         }
     }
 
-    func constraint(_ text: String, charge: Charge) throws -> Condition? {
+    private func constraint(_ text: String, _ followsHistory: Bool, charge: Charge) throws
+        -> Condition?
+    {
         do {
-            return try constraints.value(for: Canonical(url: text, version: about.name)) {
+            let key = Canonical(url: text, version: "\(edition.system) \(followsHistory)")
+            return try constraints.value(for: key) {
                 try charge(text.utf8.count)
-                return try ConceptConstraint(text, in: edition, charge: charge)
+                return try ConceptConstraint(
+                    text, in: edition, followsHistory: followsHistory, charge: charge)
             }.map(Condition.constraint)
         } catch let error as LanguageError {
             throw TerminologyError(
@@ -142,23 +150,25 @@ struct EditionVocabulary: Vocabulary {
         var (sets, others): ([ReferenceSet], Set<Concept>) = ([], [])
         let allSets: Concept? = edition.concept(id: 900_000_000_000_455_006)
         for code in codes.distinct {
-            guard let concept = concept(String(code.drop { $0 == "^" || $0 == " " })) else {
-                throw TerminologyError.unknownCode(code, in: about.canonical)
-            }
-            let set: ReferenceSet? = edition.referenceSet(id: edition.id(of: concept))
+            let id: String = String(code.drop { $0 == "^" || $0 == " " })
+            let set: ReferenceSet? = UInt64(id).flatMap(edition.referenceSet)
             if let set, !set.refersToDescriptions || !set.members.isEmpty {
                 sets.append(set)
-            } else if set != nil || code.hasPrefix("^")
+                continue
+            }
+            guard let concept = concept(id) else {
+                throw TerminologyError.unknownCode(id, in: about.canonical)
+            }
+            if set != nil || code.hasPrefix("^")
                 || allSets.map({ edition.subsumes($0, concept) }) == true
             {
                 throw TerminologyError(
                     .invalid, "vs-invalid",
                     "\(code) is not a reference set of concepts in \(about.canonical).")
-            } else {
-                others.insert(concept)
             }
+            others.insert(concept)
         }
-        return .referenceSets(sets, others: others)
+        return .among(others, referenceSets: sets)
     }
 
     // MARK: Properties

@@ -52,6 +52,14 @@ struct Member: Sendable {
     /// Whether a complete code system lacks the code.
     var isInvalid: Bool { term == nil && lexicon?.about.isComplete == true }
 
+    /// Why an expression breaks the concept model, if it does.
+    func modelFault(charge: Charge) throws -> LanguageError? {
+        guard case .expression(let expression, let edition) = term else { return nil }
+        do { try expression.validate(in: edition, charge: charge) } catch let error as LanguageError
+        { return error }
+        return nil
+    }
+
     var isInactive: Bool {
         if case .expression(let expression, let edition) = term {
             return !expression.focus.allSatisfy(edition.isActive)
@@ -127,9 +135,15 @@ struct Member: Sendable {
             guard let display, language == nil else { return nil }
             return Designation(value: display, language: vocabulary.about.language, isDisplay: true)
         case .expression(let expression, let edition):
-            let text: String = expression.text(in: edition) {
-                (vocabulary.display(of: $0, in: language) ?? vocabulary.display(of: $0, in: nil))?
-                    .value
+            // A term that the expression has is kept if it is one of its concept's.
+            let written: [Substring] = language == nil ? code.split(separator: "|") : []
+            let text: String = expression.text(in: edition) { concept in
+                let kept: Designation? = vocabulary.designations(of: concept).first {
+                    !$0.isInactive && written.contains($0.value[...])
+                }
+                return
+                    (kept ?? vocabulary.display(of: concept, in: language)
+                    ?? vocabulary.display(of: concept, in: nil))?.value
             }
             let isAmerican: Bool = edition.defaultDialects.first == SCTID.usEnglish
             return Designation(
@@ -152,7 +166,7 @@ struct Member: Sendable {
         for name in ["parent", "child"] where wanted(name) {
             let related: [Concept] =
                 focus.map(name == "parent" ? vocabulary.parents : vocabulary.children) ?? []
-            try charge(related.count)
+            try charge(related.count * Property.steps)
             found += related.map {
                 Property(
                     standard: name, "valueCode", .string(vocabulary.code(of: $0)),

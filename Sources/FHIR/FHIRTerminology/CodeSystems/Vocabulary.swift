@@ -29,7 +29,8 @@ protocol Vocabulary: Sendable {
     func properties(of term: Term, wanted: (String) -> Bool, charge: Charge) throws -> [Property]
     func hasProperty(_ code: String) -> Bool
     /// Returns nil for a filter that has no meaning of its own in this code system.
-    func condition(for filter: ConceptFilter, charge: Charge) throws -> Condition?
+    func condition(for filter: ConceptFilter, followsHistory: Bool, charge: Charge) throws
+        -> Condition?
 }
 
 extension Vocabulary {
@@ -107,6 +108,8 @@ struct Designation: Equatable, Sendable {
     /// Whether this is the element `display`.
     var isDisplay: Bool = false
     var isInactive: Bool = false
+    /// False for a description that no dialect prefers.
+    var isPreferred: Bool = true
     var extensions: [JSONValue] = []
     /// The supplement that adds it.
     var source: Canonical?
@@ -144,6 +147,8 @@ struct Designation: Equatable, Sendable {
 /// One value of a concept's property.
 struct Property: Equatable, Sendable {
     static let standard: String = "http://hl7.org/fhir/concept-properties#"
+    /// The cost of putting one into a response.
+    static let steps: Int = 100
 
     var code: String
     /// The name of the member for `value[x]`.

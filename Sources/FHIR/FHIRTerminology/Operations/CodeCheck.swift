@@ -144,9 +144,8 @@ struct CodeCheck {
         }
         if !isFound, !isUndecided { reportAbsence(from: label) }
         if !isFound, checksSystem {
-            for clause in clauses where clause.lexicon == nil {
-                try clause.system.map { try reportUnknown($0) }
-            }
+            let missing: [Canonical] = clauses.filter { $0.lexicon == nil }.compactMap(\.system)
+            for system in missing.distinct.prefix(16) { try reportUnknown(system) }
             if member?.lexicon == nil { try reportUnknown(stated) }
         }
         if member?.lexicon != nil {
@@ -270,13 +269,9 @@ struct CodeCheck {
     /// Checks the code and its display against the code system.
     private mutating func describe() throws {
         guard var member, let code = coding.code else { return }
-        if case .expression(let expression, let edition) = member.term {
-            do { try expression.validate(in: edition, charge: terminology.charge) } catch let error
-                as LanguageError
-            {
-                (member.term, member.fault) = (nil, error)
-                self.member = member
-            }
+        if let fault = try member.modelFault(charge: terminology.charge) {
+            (member.term, member.fault) = (nil, fault)
+            self.member = member
         }
         if let about = member.lexicon?.about {
             if member.term == nil {

@@ -71,7 +71,7 @@ struct ExpansionWriter {
             "inactive": member.isInactive ? .bool(true) : nil,
             "version": versioned.contains(member.system)
                 ? member.lexicon?.about.canonical.version.json : member.listing?["version"],
-            "code": .string(member.normalCode), "display": display?.value.json,
+            "code": .string(member.normalCode), "display": (display?.value).json,
             "designation": .array(designations == nil ? [] : others(of: member, than: display)),
         ])
     }
@@ -96,7 +96,8 @@ struct ExpansionWriter {
         let isEdition: Bool = member.lexicon?.vocabulary is EditionVocabulary
         return member.designations.filter { one in
             if one == display || one.isDisplay && one.value == display?.value { return false }
-            if isEdition && one.isInactive { return false }
+            // An edition has many synonyms, so they are written only if their use or language is named.
+            if isEdition, one.isInactive || !one.isPreferred && designations == [] { return false }
             let tokens: [String?] = [
                 one.language, one.language.map { "urn:ietf:bcp:47|" + $0 }, one.use?.text,
                 one.use.map { "\($0["system"]?.string ?? "")|\($0.text ?? "")" },
@@ -109,8 +110,4 @@ struct ExpansionWriter {
             ])
         }
     }
-}
-
-extension String {
-    fileprivate var json: JSONValue { .string(self) }
 }

@@ -78,6 +78,9 @@ extension Terminology {
         let (offset, count) = (
             try parameters.count("offset") ?? 0, try parameters.count("count") ?? .max
         )
+        let flags: [Bool] = try ["activeOnly", "excludeNotForUI", "excludePostCoordinated"].map {
+            try parameters.flag($0) == true
+        }
         var page = Page()
         for var segment in try composition.segments(charge: charge) {
             if case .listed(let members) = segment, members.contains(where: \.isInvalid) {
@@ -87,10 +90,7 @@ extension Terminology {
                 }
                 segment = .listed(members.filter { !$0.isInvalid })
             }
-            segment = try segment.without(
-                inactive: parameters.flag("activeOnly") == true,
-                abstract: parameters.flag("excludeNotForUI") == true,
-                expressions: parameters.flag("excludePostCoordinated") == true)
+            segment = segment.without(inactive: flags[0], abstract: flags[1], expressions: flags[2])
             let (members, total) = try segment.page(
                 matching: filter, in: languages, offset: max(0, offset - page.total),
                 count: min(count, limit + 1) - page.members.count, charge: charge)

@@ -22,6 +22,8 @@ JSON = dict[str, Any]
 HL7_PREFIXES = ("http://hl7.org/fhir/", "http://terminology.hl7.org/")
 # A code system whose copyright names one of these holds content of another publisher.
 THIRD_PARTIES = ("SNOMED", "LOINC", "DICOM", "IHE", "ISO Standard", "UB04")
+# These have only HL7's codes. Their copyright is that of a value set that adds SNOMED CT to them.
+HL7_ONLY = ("http://terminology.hl7.org/CodeSystem/practitioner-role",)
 ELEMENT_KEYS = ("id", "path", "sliceName", "slicing", "min", "max", "contentReference", "maxLength")
 VALUE_PREFIXES = ("fixed", "pattern", "minValue", "maxValue")
 
@@ -37,6 +39,8 @@ def pick(source: JSON, *keys: str, **more: Any) -> JSON:
 
 
 def is_built_in(system: JSON) -> bool:
+    if system["url"] in HL7_ONLY:
+        return True
     return (system["url"].startswith(HL7_PREFIXES) and "/sid/" not in system["url"]
             and system["content"] in ("complete", "fragment", "example")
             and not any(name in system.get("copyright", "") for name in THIRD_PARTIES))

@@ -1,3 +1,4 @@
+import JSON
 import SNOMED
 
 /// Judges the codes of records for a search by meaning, without expanding the set.
@@ -59,6 +60,7 @@ package struct CodeMatcher: Sendable {
 
     private func verdict(_ system: String, _ code: String, _ charge: Charge) throws -> Verdict {
         let isTwin: Bool = Self.twins.contains(system)
+        guard isTwin || systems.contains(system) else { return .notMember }
         let spellings: [String] = isTwin ? namedTwins : [system]
         if try isMember(code, of: spellings, charge) { return .member }
         if isTwin, editions.contains(where: { $0.concept(code: code).map($0.isActive) == false }) {
@@ -70,6 +72,9 @@ package struct CodeMatcher: Sendable {
             let member: Member = try Lexicon(vocabulary: vocabulary).member(code, charge: charge)
             if case .expression(let expression, let edition) = member.term, member.isInactive {
                 return try verdict(ofRetired: expression, in: edition, charge)
+            }
+            if member.isInactive, isTwin, !editions.isEmpty {
+                return try verdict(ofRetired: member.normalCode, charge)
             }
             if member.term != nil { return .notMember }
             lacking = lacking ?? vocabulary.about.canonical
@@ -205,17 +210,31 @@ extension Terminology {
     private func matcher(_ operation: String, _ code: String, in system: String) throws
         -> CodeMatcher
     {
-        var systems: [String] = []
-        if Canonical.isOfRelease(system), let release = try source.release() {
-            systems = release.editions.filter { $0.concept(code: code) != nil }.map(
-                \.system.rawValue)
+        let editions: [Edition] =
+            Canonical.isOfRelease(system) ? try source.release()?.editions ?? [] : []
+        func valueSet() -> ValueSet {
+            // Each edition can continue the other's history and hierarchy.
+            var (seen, pending): (Set<String>, [String]) = ([code], [code])
+            var roots: [(url: String, code: String)] = []
+            while let next = pending.popLast() {
+                for edition in editions {
+                    guard let concept = edition.concept(code: next) else { continue }
+                    roots.append((edition.system.rawValue, next))
+                    let above: [Concept] =
+                        operation == "generalizes" && edition.system == .dmd
+                        ? edition.parents(of: concept) : []
+                    pending += (edition.successors(of: concept) + above).map(edition.code).filter {
+                        seen.insert($0).inserted
+                    }
+                }
+            }
+            let rules: [JSONValue] = (roots.isEmpty ? [(system, code)] : roots).map {
+                ValueSet.rule(Canonical($0.url), filter: ("concept", operation, $0.code))
+            }
+            return ValueSet(url: system, rules: rules)
         }
-        let named: [Canonical] = (systems.isEmpty ? [system] : systems).map(Canonical.init)
-        let key: String = "\(operation) \(system.utf8.count) \(system) \(code)"
         return try matcher(
-            .given(key: key) {
-                ValueSet(url: system, systems: named, filter: ("concept", operation, code))
-            })
+            .given(key: "\(operation) \(system.utf8.count) \(system) \(code)", valueSet))
     }
 
     private func matcher(_ reference: ValueSetReference) throws -> CodeMatcher {

@@ -42,7 +42,11 @@ struct ConceptFilter: Sendable {
             throw fault(.businessRule, "has the unknown modifier extension \(unknownModifier)")
         }
         guard !value.isEmpty else { throw fault(.invalid, "has no value") }
-        if let own = try vocabulary.condition(for: self, charge: charge) { return [own] }
+        if let own = try vocabulary.condition(
+            for: self, followsHistory: followsHistory, charge: charge)
+        {
+            return [own]
+        }
         func root() throws(TerminologyError) -> Concept {
             if let concept = vocabulary.concept(value) { return concept }
             throw .unknownCode(value, in: vocabulary.about.canonical)
@@ -56,10 +60,10 @@ struct ConceptFilter: Sendable {
         }
         switch (isOnCode ? "concept" : property, operation) {
         case ("concept", "is-a"): return [.below(try roots())]
-        case ("concept", "is-not-a"): return [.not(.below(try roots()))]
+        case ("concept", "is-not-a"): return [.not(.below([try root()]))]
         case ("concept", "generalizes"): return [.above(try roots())]
         case ("concept", "descendent-of"):
-            return [.below(try roots()), .not(.among(ConceptSet([try root()])))]
+            return [.below(try roots()), .not(.among([try root()]))]
         case ("concept", "descendent-leaf"):
             let root: Concept = try root()
             return [
@@ -69,10 +73,10 @@ struct ConceptFilter: Sendable {
         case ("concept", "child-of"), ("parent", "="): return [.children(of: try root())]
         case ("concept", "="), ("concept", "in"), ("concept", "not-in"):
             let codes: [String] = operation == "=" ? [value] : values
-            let named = Condition.among(ConceptSet(codes.compactMap(vocabulary.concept)))
+            let named = Condition.among(Set(codes.compactMap(vocabulary.concept)))
             return [named.negated(if: operation == "not-in")]
         case ("inactive", "=") where Bool(value) != nil:
-            return [Condition.among(vocabulary.active).negated(if: value == "true")]
+            return [Condition.active.negated(if: value == "true")]
         default: break
         }
         guard let read = reader(in: lexicon) else { throw fault(.notSupported, "is not supported") }
@@ -109,7 +113,16 @@ struct ConceptFilter: Sendable {
                     .filter { $0.isActive && $0.type != SCTID.definition }.map(\.term)
             }
         }
-        if ["parent", "child", "inactive", "definition"].contains(property)
+        if property == "parent" || property == "child" {
+            return { concept, charge in
+                let related: [Concept] =
+                    property == "parent"
+                    ? vocabulary.parents(of: concept) : vocabulary.children(of: concept)
+                try charge(related.count)
+                return related.map(vocabulary.code)
+            }
+        }
+        if ["inactive", "definition"].contains(property)
             || vocabulary.hasProperty(property)
             || lexicon.supplements.contains(where: { $0.hasProperty(property) })
         {
@@ -120,110 +133,5 @@ struct ConceptFilter: Sendable {
         }
         guard property == "notSelectable" else { return nil }
         return { concept, _ in [String(vocabulary.abstract.contains(concept))] }
-    }
-}
-
-/// A compiled filter. It can test one code without computing its set.
-indirect enum Condition: Sendable {
-    /// The concepts and their descendants.
-    case below([Concept])
-    case above([Concept])
-    case children(of: Concept)
-    case among(ConceptSet)
-    case referenceSets([ReferenceSet], others: Set<Concept>)
-    case constraint(ConceptConstraint)
-    case test(@Sendable (Concept, Charge) throws -> Bool)
-    case not(Condition)
-    /// All concepts pass.
-    case expressions(areAllowed: Bool)
-
-    func negated(if isNegated: Bool) -> Condition { isNegated ? .not(self) : self }
-
-    /// Whether its set is found by testing each candidate.
-    var scans: Bool { if case .test = self { true } else { false } }
-
-    func holds(for concept: Concept, in vocabulary: any Vocabulary, charge: Charge) throws -> Bool {
-        switch self {
-        case .below(let roots):
-            try roots.contains { try vocabulary.subsumes($0, concept, charge: charge) }
-        case .above(let roots):
-            try roots.contains { try vocabulary.subsumes(concept, $0, charge: charge) }
-        case .children(let parent): vocabulary.parents(of: concept).contains(parent)
-        case .among(let set): set.contains(concept)
-        case .referenceSets(let sets, let others):
-            others.contains(concept) || sets.contains { $0.contains(concept) }
-        case .constraint(let constraint): try constraint.contains(concept, charge: charge)
-        case .test(let test): try test(concept, charge)
-        case .not(let other): try !other.holds(for: concept, in: vocabulary, charge: charge)
-        case .expressions: true
-        }
-    }
-
-    func holds(for expression: ConceptExpression, in edition: Edition, charge: Charge) throws
-        -> Bool
-    {
-        func subsumes(_ a: ConceptExpression, _ b: ConceptExpression) throws -> Bool {
-            do {
-                let outcome = try a.subsumption(of: b, in: edition, charge: charge)
-                return outcome == .subsumes || outcome == .equivalent
-            } catch let error as LanguageError where error.kind == .undecidable {
-                return false
-            }
-        }
-        return switch self {
-        case .below(let roots): try roots.contains { try subsumes(.init($0), expression) }
-        case .above(let roots): try roots.contains { try subsumes(expression, .init($0)) }
-        case .constraint(let constraint): try constraint.contains(expression, charge: charge)
-        case .not(let other): try !other.holds(for: expression, in: edition, charge: charge)
-        case .expressions(let areAllowed): areAllowed
-        case .children, .among, .referenceSets, .test: false
-        }
-    }
-
-    /// Returns the candidates for which the condition holds.
-    func select(from candidates: ConceptSet, in vocabulary: any Vocabulary, charge: Charge) throws
-        -> ConceptSet
-    {
-        try charge(vocabulary.setSteps)
-        var found = ConceptSet()
-        switch self {
-        case .below(let roots):
-            for root in roots {
-                found.formUnion(try vocabulary.descendants(of: root, charge: charge))
-            }
-        case .above(let roots):
-            for root in roots {
-                let above = try vocabulary.closure(
-                    of: root, along: vocabulary.parents, charge: charge)
-                found.formUnion(ConceptSet(above))
-            }
-        case .children(let parent):
-            let children: [Concept] = vocabulary.children(of: parent)
-            try charge(children.count)
-            found = ConceptSet(children)
-        case .among(let set): found = set
-        case .referenceSets(let sets, let others):
-            found = ConceptSet(others)
-            for set in sets {
-                try charge(set.members.count)
-                found.formUnion(set.concepts)
-            }
-        case .constraint(let constraint): found = try constraint.concepts(charge: charge)
-        case .test(let test):
-            try charge(candidates.count)
-            for concept in candidates where try test(concept, charge) { found.insert(concept) }
-        case .not(let other):
-            return candidates.subtracting(
-                try other.select(from: candidates, in: vocabulary, charge: charge))
-        case .expressions: return candidates
-        }
-        return found.intersection(candidates)
-    }
-}
-
-extension Edition {
-    /// The concepts that the historical associations of a retired concept lead to.
-    func successors(of concept: Concept) -> [Concept] {
-        isActive(concept) ? [] : associations(from: concept).map(\.target)
     }
 }

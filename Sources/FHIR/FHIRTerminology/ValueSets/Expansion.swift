@@ -93,19 +93,24 @@ extension Composition {
             for segment in try segments(of: clause, charge) { taken.insert(segment) }
         }
         var found: [Segment] = []
+        var places: [ObjectIdentifier: Int] = [:]
         for clause in includes {
             for whole in try segments(of: clause, charge) {
                 var segment: Segment = try taken.filter(whole, keepingKnown: false, charge: charge)
                 if valueSet.excludesInactive { segment = segment.without(inactive: true) }
                 taken.insert(segment)
-                // One search over an edition ranks all its matches together.
+                // One search over an edition ranks all its matches together. Other sets keep the
+                // order of their rules, as long as they are few.
                 if case .concepts(let set, let lexicon) = segment,
-                    lexicon.vocabulary is EditionVocabulary,
-                    case .concepts(let earlier, let other) = found.last,
-                    other.vocabulary.identity == lexicon.vocabulary.identity
+                    lexicon.vocabulary is EditionVocabulary || found.count >= 64,
+                    let at = places[lexicon.vocabulary.identity],
+                    case .concepts(let earlier, let other) = found[at]
                 {
-                    found[found.count - 1] = .concepts(earlier.union(set), other)
+                    found[at] = .concepts(earlier.union(set), other)
                 } else {
+                    if case .concepts(_, let lexicon) = segment {
+                        places[lexicon.vocabulary.identity] = found.count
+                    }
                     found.append(segment)
                 }
             }
@@ -188,8 +193,7 @@ extension Segment {
         }
         if let text {
             let words: Set<ArraySlice<UInt8>> = Set(StringFolding.fold(text).split(separator: 0x20))
-            try charge(members.count * (1 + words.count / 4))
-            members = members.filter { member in
+            members = try members.filter { member in
                 let language: String =
                     (member.display(in: languages)?.language ?? member.lexicon?.about.language
                     ?? "en")
@@ -201,6 +205,7 @@ extension Segment {
                     .map(\.value)
                 let all: [UInt8] = StringFolding.fold(
                     (names + [member.code]).joined(separator: " "))
+                try charge(1 + all.count * words.count / 32)
                 return words.allSatisfy { word in
                     all.indices.contains { all[$0...].starts(with: word) }
                 }

@@ -24,7 +24,9 @@ extension Terminology {
             let composition: Composition = try composition(.named(Canonical(valueSet)))
             var search = MemberSearch(system: system, code: code)
             let found: [Member] = try search.members(of: composition, charge: charge)
-                .filter { allowsAbstract || !$0.isAbstract }
+                .filter {
+                    try (allowsAbstract || !$0.isAbstract) && $0.modelFault(charge: charge) == nil
+                }
             if found.contains(where: { $0.term != nil || $0.listing != nil && !$0.isInvalid }) {
                 return .member
             }
@@ -33,8 +35,20 @@ extension Terminology {
                     ? TerminologyError.unknownCode(code, in: about.canonical)
                     : TerminologyError.incomplete(about.canonical)
             }
-            guard let edition = search.lackedBy, Self.mayBeNewer(code) else { return .notMember }
-            return .unknown("The code '\(code)' is not in \(edition), and may be newer than it.")
+            guard Self.mayBeNewer(code) else { return .notMember }
+            for clause in composition.clauses
+            where clause.isOpen && clause.system?.url == system ?? clause.system?.url {
+                guard let lexicon = clause.lexicon, lexicon.vocabulary is EditionVocabulary else {
+                    continue
+                }
+                let member: Member = try lexicon.member(code, charge: charge)
+                guard member.term == nil, member.fault?.kind ?? .unknownConcept == .unknownConcept
+                else { continue }
+                return .unknown(
+                    "The code '\(code)' is not in \(lexicon.about.canonical), and may be newer than it."
+                )
+            }
+            return .notMember
         } catch let error as TerminologyError {
             return .unknown(error.message)
         }
@@ -77,8 +91,6 @@ struct MemberSearch {
     var trustsStoredExpansions: Bool = false
     /// Whether a value set had the code, but leaves out inactive ones.
     private(set) var wasInactive: Bool = false
-    /// An edition that lacks the code, and whose concepts a rule selects.
-    private(set) var lackedBy: Canonical?
 
     init(system: String?, code: String) { (self.system, self.code) = (system, code) }
 
@@ -124,6 +136,7 @@ struct MemberSearch {
         for clause in composition.excludes where !found.isEmpty || failure != nil {
             let excluded: [Member] = try members(of: clause, charge)
             if system != nil, !excluded.isEmpty, !composition.separatesVersions { return [] }
+            try charge(found.count * excluded.count)
             found.removeAll { member in
                 excluded.contains {
                     $0.system == member.system
@@ -148,16 +161,11 @@ struct MemberSearch {
                 found =
                     try clause.member(system: url, code: code, charge: charge).map { [$0] } ?? []
             }
-            if found?.isEmpty == true, clause.isOpen, lackedBy == nil,
-                let edition = clause.lexicon?.vocabulary as? EditionVocabulary,
-                try edition.lacks(code)
-            {
-                lackedBy = edition.about.canonical
-            }
         }
         for imported in clause.imports where found?.isEmpty != true {
             do {
                 let others: [Member] = try members(of: imported.get(), charge: charge)
+                try charge((found?.count ?? 1) * others.count)
                 found =
                     found?.filter { one in others.contains { $0.system == one.system } } ?? others
             } catch let error as TerminologyError {
@@ -166,17 +174,6 @@ struct MemberSearch {
         }
         if found?.isEmpty != true, let failure { throw failure }
         return found ?? []
-    }
-}
-
-extension EditionVocabulary {
-    /// Whether the code is or has an identifier that the edition lacks.
-    fileprivate func lacks(_ code: String) throws -> Bool {
-        do {
-            return try term(code) { _ in } == nil
-        } catch let error as LanguageError {
-            return error.kind == .unknownConcept
-        }
     }
 }
 
@@ -193,6 +190,7 @@ extension Composition.Clause {
             return nil
         }
         guard let vocabulary = lexicon?.vocabulary else { return member }
+        try charge(conditions.count)
         for condition in conditions {
             let holds: Bool =
                 switch member.term {

@@ -6,8 +6,8 @@ package struct ValueSet: Sendable {
     struct Rule {
         let system: Canonical?
         /// The elements of the codes that it lists, in their order and by code.
-        let listed: [JSONValue]?
-        let listings: [String: JSONValue]
+        private(set) var listed: [JSONValue]?
+        private(set) var listings: [String: JSONValue]
         let filters: [ConceptFilter]
         let imports: [String]
 
@@ -20,6 +20,13 @@ package struct ValueSet: Sendable {
             listings = Dictionary((listed ?? []).map { ($0.text ?? "", $0) }) { first, _ in first }
             filters = entry.items("filter").map(ConceptFilter.init)
             imports = entry.items("valueSet").compactMap(\.string)
+        }
+
+        mutating func list(_ code: String) {
+            guard listings[code] == nil else { return }
+            let listing: JSONValue = ["code": .string(code)]
+            listings[code] = listing
+            listed?.append(listing)
         }
     }
 
@@ -55,14 +62,17 @@ package struct ValueSet: Sendable {
         parameters = stated + properties.map { ("property", $0) }
     }
 
-    /// The value set of all codes of the systems that pass one filter, if there is one.
-    init(url: String, systems: [Canonical], filter: (String, String, String)?) {
+    /// An include of the codes of a system that pass one filter, if there is one.
+    static func rule(_ system: Canonical, filter: (String, String, String)?) -> JSONValue {
         let filters: JSONValue? = filter.map {
             [["property": .string($0.0), "op": .string($0.1), "value": .string($0.2)]]
         }
-        let rules: [JSONValue] = systems.map {
-            .compact(["system": .string($0.url), "version": $0.version.json, "filter": filters])
-        }
+        return .compact([
+            "system": .string(system.url), "version": system.version.json, "filter": filters,
+        ])
+    }
+
+    init(url: String, rules: [JSONValue]) {
         self.init([
             "resourceType": "ValueSet", "url": .string(url), "status": "active",
             "compose": ["include": .array(rules)],
@@ -83,7 +93,7 @@ package struct ValueSet: Sendable {
         case "refset": filter = ("concept", "in", "^" + argument)
         default: return nil
         }
-        self.init(url: url, systems: [system], filter: filter)
+        self.init(url: url, rules: [Self.rule(system, filter: filter)])
     }
 
     /// Clients differ in whether they encode the ECL. Only in encoded ECL is `+` a space.
