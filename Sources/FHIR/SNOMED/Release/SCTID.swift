@@ -14,7 +14,7 @@ package enum SCTID {
     package static let acceptable: UInt64 = 900_000_000_000_549_004
     package static let usEnglish: UInt64 = 900_000_000_000_509_007
     package static let gbEnglish: UInt64 = 900_000_000_000_508_004
-    /// The clinical and the pharmacy part of the NHS realm language reference set.
+    /// The two parts of the NHS realm language reference set: clinical terms, and medicines.
     package static let nhsDialects: [UInt64] = [999_001_261_000_000_100, 999_000_691_000_001_104]
     package static let moduleDependencies: UInt64 = 900_000_000_000_534_007
     package static let sameAs: UInt64 = 900_000_000_000_527_005
