@@ -148,6 +148,7 @@ final class ConstraintCompiler {
         }
         var sources: ConceptSet = try evaluator.concepts(of: plan)
         if condition.comparison == .notEqual { sources = edition.allConcepts.subtracting(sources) }
+        var found: ConceptSet = cardinality.contains(0) ? edition.allConcepts : ConceptSet()
         // The cardinality counts source concepts, however many rows each has.
         var counts: [Concept: (sources: Int, last: Concept)] = [:]
         for source in sources {
@@ -155,10 +156,13 @@ final class ConstraintCompiler {
                 guard case .plain(.concept(let value)) = each.value, counts[value]?.last != source,
                     try evaluator.test(name, each.type)
                 else { continue }
-                counts[value] = ((counts[value]?.sources ?? 0) + 1, source)
+                if cardinality == 1...Int.max {
+                    found.insert(value)
+                } else {
+                    counts[value] = ((counts[value]?.sources ?? 0) + 1, source)
+                }
             }
         }
-        var found: ConceptSet = cardinality.contains(0) ? edition.allConcepts : ConceptSet()
         for (value, count) in counts {
             if cardinality.contains(count.sources) {
                 found.insert(value)

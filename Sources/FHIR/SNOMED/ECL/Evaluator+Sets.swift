@@ -41,6 +41,16 @@ extension Evaluator {
             let targets: ConceptSet = try concepts(of: operand)
             found = targets
             for (set, field) in associations {
+                // Only a reference set's first field has an index.
+                if field == 0, targets.count < set.members.count / 2 {
+                    for target in targets {
+                        let rows: [ReferenceSet.Member] = set.members(
+                            where: 0, is: .component(edition.id(of: target)))
+                        try spend(1 + rows.count)
+                        for member in rows where member.isActive { found.insert(member.concept) }
+                    }
+                    continue
+                }
                 try spend(set.members.count)
                 for member in set.members
                 where member.isActive && candidates.contains(member.concept) {
@@ -82,11 +92,18 @@ extension Evaluator {
         case .all(let operands): return try operands.reduce(candidates) { try narrow($0, for: $1) }
         case .group(let cardinality, let inner) where !cardinality.contains(0):
             return try narrow(candidates, for: inner)
-        case .attribute(let cardinality, _, nil, let condition)
+        case .attribute(let cardinality, _, let isA, let condition)
         where !cardinality.contains(0) && condition.comparison == .equal:
-            guard let plan = condition.concepts, plan.isSimple else { return candidates }
+            // The set of a complex value can cost a scan of the edition.
+            let isWorthIt: Bool =
+                candidates.count > edition.conceptCount / 4
+                && computed.count < ConceptConstraint.keptSetsMax
+            guard let plan = condition.concepts, plan.isSimple || isWorthIt else {
+                return candidates
+            }
             let values: ConceptSet = try concepts(of: plan)
-            guard values.count < candidates.count else { return candidates }
+            if case .remembered(let number, _) = plan { computed[number] = values }
+            guard isA == nil, values.count < candidates.count else { return candidates }
             var sources = ConceptSet()
             for value in values {
                 let rows: [Attribute] = edition.attributes(to: value)

@@ -11,6 +11,8 @@ final class Evaluator {
     private var uncharged: Int = 0
     /// The key has the plan's number above the concept's.
     private var remembered: [Int: Bool] = [:]
+    /// The whole sets of some remembered plans, by their numbers.
+    var computed: [Int: ConceptSet] = [:]
     /// The concepts that subsume each expression.
     var classified: [ConceptExpression: [Concept]] = [:]
 
@@ -72,6 +74,7 @@ final class Evaluator {
         case .descriptionFilters(let filters):
             return try edition.descriptions(of: concept).contains { try passes(filters, $0) }
         case .remembered(let number, let operand):
+            if let set = computed[number] { return set.contains(concept) }
             let key: Int = number << 32 | concept.number
             if let known = remembered[key] { return known }
             let result: Bool = try test(operand, concept)

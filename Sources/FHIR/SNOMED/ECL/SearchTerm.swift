@@ -36,7 +36,18 @@ package struct SearchTerm: Equatable, Sendable {
     }
 
     private static func fold(_ text: String, removingAccents: Bool) -> [UInt8] {
-        StringFolding.plainPunctuation(
+        // Most terms are ASCII with single spaces, and only change their case.
+        var bytes: [UInt8] = Array(text.utf8)
+        var (isPlain, previous): (Bool, UInt8) = (bytes.last != 0x20, 0x20)
+        for (index, byte) in text.utf8.enumerated() {
+            if !(0x20..<0x7F).contains(byte) || byte == 0x60 || (byte, previous) == (0x20, 0x20) {
+                isPlain = false
+            }
+            if byte.isLetter { bytes[index] = byte | 0x20 }
+            previous = byte
+        }
+        if isPlain { return bytes }
+        return StringFolding.plainPunctuation(
             removingAccents ? StringFolding.fold(text) : Array(text.lowercased().utf8))
     }
 
