@@ -88,21 +88,21 @@ package struct Terminology {
     /// Adds those of the named and the global supplements that are of this code system.
     func lexicon(_ vocabulary: any Vocabulary, supplements named: [CodeSystem]) throws -> Lexicon {
         let system: Canonical = vocabulary.about.canonical
-        var lexicon = Lexicon(vocabulary: vocabulary)
+        var found: [CodeSystem] = []
         try charge(named.count + contained.globalSupplements.count)
         for (index, supplement) in (named + contained.globalSupplements).enumerated() {
             guard let base = supplement.base, base.url == system.url else { continue }
             let own: Canonical = supplement.about.canonical
             if system.fits(base) {
-                if lexicon.supplements.contains(where: { $0.about.canonical.url == own.url }) {
+                if found.contains(where: { $0.about.canonical.url == own.url }) {
                     continue
                 }
-                lexicon.supplements.append(supplement)
+                found.append(supplement)
             } else if index < named.count {
                 throw TerminologyError(.notFound, "The supplement \(own) is not for \(system).")
             }
         }
-        return lexicon
+        return Lexicon(vocabulary, supplements: found)
     }
 
     /// Finds a code system as the request's parameters choose and supplement it.

@@ -27,7 +27,7 @@ enum Rings {
         "SNOMED": ["FHIRCore", "Primitives"],
         "FHIRPath": ["FHIRCore", "FHIRSchema", "JSON"],
         "FHIRValidation": ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"],
-        "FHIRTerminology": ["FHIRCore", "JSON"],
+        "FHIRTerminology": ["FHIRCore", "FHIRPath", "JSON", "SNOMED"],
         "FHIRProfiles": [
             "FHIRCore", "FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON",
         ],

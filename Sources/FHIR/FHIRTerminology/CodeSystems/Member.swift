@@ -2,11 +2,14 @@ import JSON
 import SNOMED
 
 /// A vocabulary with the supplements that a request applies to it.
-struct Lexicon: Sendable {
+final class Lexicon: Sendable {
     let vocabulary: any Vocabulary
-    var supplements: [CodeSystem] = []
+    let supplements: [CodeSystem]
+    let about: About
 
-    var about: About { vocabulary.about }
+    init(_ vocabulary: any Vocabulary, supplements: [CodeSystem]) {
+        (self.vocabulary, self.supplements, about) = (vocabulary, supplements, vocabulary.about)
+    }
 
     func member(_ concept: Concept) -> Member {
         Member(

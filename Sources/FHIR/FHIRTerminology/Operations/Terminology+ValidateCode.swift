@@ -20,7 +20,7 @@ extension Terminology {
         let languages: Languages = try parameters.languages(
             or: acceptLanguage, composition.valueSet.resource["language"]?.string)
         let checks: [CodeCheck] = try codings.map { coding in
-            var check = CodeCheck(coding, parameters, languages, terminology: self)
+            let check = CodeCheck(coding, parameters, languages, terminology: self)
             var versioned: Self = self
             if let system = coding.system, coding.version != nil {
                 versioned.settings.stated = Canonical(url: system, version: coding.version)
@@ -58,14 +58,14 @@ extension Terminology {
         }
         let own: Lexicon? = try (instance ?? given).map(lexicon(of:))
         let languages: Languages = try parameters.languages(or: acceptLanguage)
-        var checks: [CodeCheck] = try codings.map { coding in
-            var check = CodeCheck(coding, parameters, languages, terminology: self)
+        let checks: [CodeCheck] = try codings.map { coding in
+            let check = CodeCheck(coding, parameters, languages, terminology: self)
             try check.run(inSystem: own?.about.canonical ?? canonical, own)
             return check
         }
         // An unknown system is the cause of the result only if no code could be judged.
         if !checks.contains(where: { $0.member?.lexicon != nil }) {
-            for at in checks.indices { checks[at].isUndecided = !checks[at].unknownSystems.isEmpty }
+            for check in checks { check.isUndecided = !check.unknownSystems.isEmpty }
         }
         let issues: [CodeCheck.Issue] = checks.compactMap(\.member?.lexicon?.about).prefix(1)
             .flatMap { about in
@@ -108,6 +108,12 @@ extension Terminology {
         let texts: [String] = issues.filter { !$0.isQuiet }.map(\.finding.message)
         let subject: CodeCheck? = concept == nil ? checks.first : found
         let member: Member? = subject?.member
+        // Another version of its system can describe a coding that could not be judged.
+        let described: CodeCheck? =
+            subject
+            ?? checks.first {
+                $0.member?.term != nil && !$0.unknownSystems.isEmpty && $0.isUndecided
+            }
         let normal: String? = member?.normalCode
         let isRespelled: Bool = subject?.isRespelled == true
         let status: String? = member?.status
@@ -118,11 +124,11 @@ extension Terminology {
                 .parameter(
                     "message", "valueString",
                     text: texts.isEmpty ? nil : texts.joined(separator: " ")),
-                .parameter("display", "valueString", text: subject?.display),
+                .parameter("display", "valueString", text: described?.display),
                 .parameter("code", "valueCode", text: subject?.coding.code),
                 .parameter("normalized-code", "valueCode", text: isRespelled ? normal : nil),
                 .parameter("system", "valueUri", text: subject?.coding.system),
-                .parameter("version", "valueString", text: subject?.version),
+                .parameter("version", "valueString", text: described?.version),
                 .parameter("inactive", flag: member?.isInactive == true ? true : nil),
                 .parameter("status", "valueCode", text: status == "inactive" ? nil : status),
                 .parameter("codeableConcept", "valueCodeableConcept", concept),

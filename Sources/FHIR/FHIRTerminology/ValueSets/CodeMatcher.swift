@@ -26,20 +26,20 @@ package struct CodeMatcher: Sendable {
     /// The editions of the release, if the value set names a twin.
     private let editions: [Edition]
     /// The code systems that rules select from, and that a code can be newer than.
-    private let selected: [any Vocabulary]
+    private let selected: [Lexicon]
 
     fileprivate init(_ composition: Composition, in terminology: Terminology) throws {
         if let failure = composition.failure, composition.stored?.isComplete != true {
             throw failure
         }
-        var selected: [any Vocabulary] = []
+        var selected: [Lexicon] = []
         for clause in composition.stored == nil ? composition.clauses : [] where clause.isOpen {
-            guard let vocabulary = clause.lexicon?.vocabulary,
-                !selected.contains(where: { $0.identity == vocabulary.identity })
+            guard let lexicon = clause.lexicon,
+                !selected.contains(where: { $0.vocabulary.identity == lexicon.vocabulary.identity })
             else { continue }
-            let about: About = vocabulary.about
+            let about: About = lexicon.about
             guard about.isComplete else { throw TerminologyError.incomplete(about.canonical) }
-            if !Terminology.isBuiltIn(about.canonical) { selected.append(vocabulary) }
+            if !Terminology.isBuiltIn(about.canonical) { selected.append(lexicon) }
         }
         let named: [String] = composition.systems
         (self.composition, self.selected) = (composition, selected)
@@ -68,8 +68,8 @@ package struct CodeMatcher: Sendable {
         }
         // All of dm+d is in SNOMED CT, so dm+d does not lack a concept that only SNOMED CT has.
         var lacking: Canonical?
-        for vocabulary in selected where spellings.contains(vocabulary.about.canonical.url) {
-            let member: Member = try Lexicon(vocabulary: vocabulary).member(code, charge: charge)
+        for lexicon in selected where spellings.contains(lexicon.about.canonical.url) {
+            let member: Member = try lexicon.member(code, charge: charge)
             if case .expression(let expression, let edition) = member.term, member.isInactive {
                 return try verdict(ofRetired: expression, in: edition, charge)
             }
@@ -77,7 +77,7 @@ package struct CodeMatcher: Sendable {
                 return try verdict(ofRetired: member.normalCode, charge)
             }
             if member.term != nil { return .notMember }
-            lacking = lacking ?? vocabulary.about.canonical
+            lacking = lacking ?? lexicon.about.canonical
         }
         guard let lacking,
             !(isTwin && editions.contains { $0.system == .snomed && $0.concept(code: code) != nil })

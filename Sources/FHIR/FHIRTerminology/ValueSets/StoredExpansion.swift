@@ -1,7 +1,7 @@
 import JSON
 
 /// The expansion that a ValueSet resource already has.
-struct StoredExpansion: Sendable {
+final class StoredExpansion: Sendable {
     let members: [Member]
     let byCode: [String: [Member]]
     let systems: [String]
