@@ -68,7 +68,7 @@ func refusal(_ body: () throws -> Any) -> String {
             "* {{ term = \"sjógren\" }}": "", "* {{ term = \"1.5\" }}": "illness",
             "* {{ term = \"5.1\" }}": "", "* {{ term = wild:\"*ness*\\*)\" }}": "illness",
             "* {{ term = wild:\"lung\" }}": "lung", "* {{ term = wild:\"lun*ung\" }}": "",
-            "$lung {{ C effectiveTime != \"\" }}": "lung",
+            "$lung {{ C effectiveTime != \"\" }}": "lung", "* : [2..2] R $form = *": "swelling",
         ]
         for (text, names) in cases {
             let expected = Set(names.split(separator: " ").map { Clinic.id(String($0)) })

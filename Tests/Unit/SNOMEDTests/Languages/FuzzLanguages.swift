@@ -53,7 +53,8 @@ enum Clinic {
         let attributes: [(String, String, String, Int32)] = [
             ("lungIllness", "site", "lung", 1), ("leftLungIllness", "site", "leftLung", 1),
             ("swollenLung", "site", "lung", 1), ("swollenLung", "form", "swelling", 1),
-            ("leftLung", "laterality", "left", 0),
+            ("leftLung", "laterality", "left", 0), ("tablet", "form", "swelling", 1),
+            ("tablet", "form", "swelling", 2),
         ]
         for (source, type, value, group) in attributes {
             rows.addRelationship(
@@ -68,7 +69,11 @@ enum Clinic {
             fields: [("targetComponentId", .component(id("lungIllness")))])
         rows.addIdentifier("12-3", scheme: id("scheme"), concept: id("liver"))
         addConceptModel(to: &rows)
-        return try! Release(bytes: Release.build(snomed: rows).bytes).snomed!
+        do {
+            return try Release(bytes: Release.build(snomed: rows).bytes).snomed!
+        } catch {
+            preconditionFailure("\(error)")
+        }
     }()
 
     private static func addConceptModel(to rows: inout EditionRows) {
