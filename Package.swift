@@ -615,7 +615,7 @@ let package = Package(
         test("FHIRPatchTests", ["FHIRPath", "FHIRValidation", "JSON"]),
         test(
             "FHIRTerminologyTests",
-            ["FHIRSchema", "FHIRTerminology", "JSON", "SNOMED", "TerminologyImport"]),
+            ["FHIRSchema", "FHIRTerminology", "JSON", "Primitives", "SNOMED", "TerminologyImport"]),
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
         test("FHIRToolsTests", ["TextFiles", "FHIRTools", "JSON", "NHSRecords", "Primitives"]),
         test("TerminologyImportTests", ["Primitives", "SNOMED", "TerminologyImport"]),

@@ -1,4 +1,4 @@
-"""The libFuzzer target for signatures, ODS's files, other servers' histories, and Questionnaires."""
+"""The libFuzzer target for signatures, ODS's files, other servers' histories, Questionnaires, and terminology operations."""
 
 import base64
 import json
@@ -27,6 +27,16 @@ PARTIAL = VERSION | {"managingOrganization": {"reference": "Organization?identif
                      "photo": [{"_data": {"extension": [{"url": "urn:spine:content", "valueString": "00"}]}}]}
 LINES = f"{json.dumps(VERSION)}\r\n{PATIENT}\n"
 
+DEFINITIONS = [
+    {"resourceType": "CodeSystem", "url": "urn:s", "version": "1.0",
+     "concept": [{"code": "a", "concept": [{"code": "b", "designation": [{"language": "cy", "value": "B"}]}]}]},
+    {"resourceType": "ValueSet", "url": "urn:v", "expansion": {"contains": [{"system": "urn:s", "code": "a"}]},
+     "compose": {"include": [{"system": "urn:s", "filter": [{"property": "code", "op": "regex", "value": "a|b"}]}],
+                 "exclude": [{"system": "urn:s", "concept": [{"code": "a"}], "valueSet": ["urn:s?fhir_vs"]}]}},
+    {"resourceType": "ConceptMap", "url": "urn:m",
+     "group": [{"source": "urn:s", "target": "urn:s", "element": [{"code": "b", "target": [{"code": "a"}]}], "unmapped": {"mode": "provided"}}]},
+]
+
 # The position of a target is the first byte of its inputs.
 SEEDS = {
     "signature": [SIGNATURE, json.dumps(RX.order())],
@@ -35,4 +45,10 @@ SEEDS = {
     "history": [LINES, json.dumps({"resourceType": "Bundle", "type": "history", "entry": [DELETION, {"resource": VERSION}, GONE, {"resource": PARTIAL}]}, indent=1),
                 json.dumps({"resourceType": "Binary", "contentType": "application/fhir+ndjson", "data": base64.b64encode(LINES.encode()).decode()})],
     "questionnaire": [json.dumps(FORMS["pair"]("urn:q:1", form, response)) for form, *cases in FORMS["RULES"] for response, _ in cases],
+    "terminology": [json.dumps(request | {"tx-resource": DEFINITIONS, "displayLanguage": "cy,en;q=0.5"}) for request in (
+        {"url": "urn:v", "filter": "b", "count": 2, "property": "*", "includeDesignations": True},
+        {"url": "urn:s?fhir_vs=isa/a", "system-version": "urn:s|1.x", "coding": {"system": "urn:s", "code": "b", "display": "B"}},
+        {"system": "urn:s", "code": "b"},
+        {"system": "urn:s", "codeA": "a", "codeB": "b"},
+    )],
 }

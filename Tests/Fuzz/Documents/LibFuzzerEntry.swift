@@ -14,13 +14,14 @@ public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
     let input = UnsafeBufferPointer(start: data, count: count)
     let bytes = Array(input.dropFirst())
     do {
-        switch (input.first ?? 0) % 4 {
+        switch (input.first ?? 0) % 5 {
         case 0: fuzzSignature(bytes)
         case 1: fuzzDirectory(String(decoding: bytes, as: UTF8.self))
         case 2:
             try fuzzHistory(bytes)
             try fuzzSplitter(bytes)
-        default: try fuzzQuestionnaire(bytes)
+        case 3: try fuzzQuestionnaire(bytes)
+        default: try fuzzTerminology(bytes)
         }
     } catch {
         fatalError("\(error)")
@@ -110,4 +111,21 @@ private func fuzzQuestionnaire(_ bytes: [UInt8]) throws {
     let issues = try validator.checkImpliedRules(pair[1])
     precondition(issues.count <= 2 * ResourceValidator.issuesMax + 1, "Too many issues")
     precondition(ValidationResult(issues).isValid, "An issue would fail a write")
+}
+
+/// The input is an object of parameters, with an array for each that repeats.
+private func fuzzTerminology(_ bytes: [UInt8]) throws {
+    guard let members = (try? JSONParser.parse(bytes))?.object?.members else { return }
+    let parameters = OperationParameters(
+        members.flatMap { member in (member.value.array ?? [member.value]).map { (member.name, $0) }
+        })
+    let operations: [TerminologyOperation] = [
+        .expand, .validateInValueSet, .validateInCodeSystem, .lookup, .subsumes, .translate,
+    ]
+    for operation in operations {
+        do {
+            _ = try Terminology(source: InMemoryDefinitions()).perform(
+                operation, parameters, instance: nil, acceptLanguage: nil, timestamp: "2024")
+        } catch is TerminologyError {}
+    }
 }

@@ -193,7 +193,7 @@ extension Terminology {
         return [mark, ["url": .string(url + "-reason"), "valueString": .string(reason)]]
     }
 
-    /// A UUID of version 8 (RFC 9562), from two FNV-1a hashes of the texts.
+    /// An identifier in the form of RFC 9562, version 8, from two FNV-1a hashes of the texts.
     private static func uuid(_ texts: [String]) -> String {
         func hash(_ seed: UInt64) -> UInt64 {
             texts.reduce(seed) { $1.utf8.reduce($0 &+ 1) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 } }
