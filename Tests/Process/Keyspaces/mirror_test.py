@@ -202,7 +202,10 @@ def test_a_target_keeps_its_source_until_a_side_is_lost(pair):
         new.ok("keyspace", "create", "copy")
         copy = Mirror(old, new, "--keyspace", "copy", "--from-keyspace", "notes")
         copy.ok("start", "--until-caught-up")
+        watch = old.client(old.nodes[0], "notes").stream("Watch", iter([{"create_request": {"key": b"a"}}]))
+        assert next(watch)["created"]
         copy.ok("cutover")
+        assert "closed" in failure(list, watch)[1], "a watch must not fall silent at the source"
         # Another keyspace with as many revisions is no copy of the fenced one.
         Mirror(new, old, "--keyspace", "notes", "--from-keyspace", "used").refuses("start", saying="not a copy of the source")
         new.ok("keyspace", "delete", "copy", "--confirm", "copy")

@@ -66,6 +66,7 @@ final class WatchLoop {
         var behind = 0
         for group in groups {
             perform(group)
+            endIfFenced(group)
             watchers += shards[group]?.hub.watcherCount ?? 0
             behind += shards[group]?.hub.behindCount ?? 0
         }
@@ -137,6 +138,16 @@ final class WatchLoop {
     private func standbyRefusal(of group: GroupID) -> NodeError? {
         guard let progress = stores[group]?.restoreProgress, progress.isStandby else { return nil }
         return .refused(.restoring(restoreID: progress.restoreID))
+    }
+
+    /// The same holds for the source of a mirror, once its watchers have all its changes. Those of a shard end with its replica.
+    private func endIfFenced(_ group: GroupID) {
+        guard stores[group]?.transferPhase == .fenced, shards[group]?.hub.behindCount == 0,
+            streams.values.contains(where: {
+                $0.keyspace.group == group && $0.keyspace.whole == $0.keyspace
+            })
+        else { return }
+        take(.unreadable(group, .refused(.closed)))
     }
 
     private func closed(_ id: WatchStreamID) {
