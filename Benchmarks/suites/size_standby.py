@@ -79,7 +79,7 @@ def take_over(site: Site, switches: bool) -> Figures:
         standby.execute(*following, "--once")
 
     def promote() -> Figures:
-        done = standby.execute("standby", "promote", *promoting)
+        done = standby.execute("standby", "promote", "--rehearsal", *promoting)
         check_searches(site, standby, 1, LOADED_BASE)
         return done
 

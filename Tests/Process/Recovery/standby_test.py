@@ -104,6 +104,13 @@ def test_a_standby_serves_nothing_and_takes_over_without_the_primarys_repository
     assert pair.follow().stderr.strip().endswith(": notes")
     primary.ok("put", "n", "2", "--keyspace", "notes")
     assert "loaded" not in pair.follow().stderr
+    with check("a primary that takes writes is not replaced"):
+        said = site.path("refusal")
+        promoting = processes.start_owned(standby.ctl().command("standby", "promote", "--new-repository", pair.own, *pair.keys), said)
+        while promoting.poll() is None:
+            primary.ok("put", "a", "third")
+        assert promoting.returncode == 1 and "the primary still writes" in said.read_text()
+        pair.follow()
     expected = state(primary)
     primary.kill()
     shutil.rmtree(pair.repository)
@@ -288,7 +295,7 @@ def test_a_switchover_loses_nothing_and_the_old_site_follows(site, nodes):
     watch = old.client().stream("Watch", iter([{"create_request": {"key": b"quiet"}}]))
     assert next(watch)["created"]
     assert switch_over(pair)["holds"] == 0
-    assert "is a standby" in failure(list, watch)[1], "a watch must not fall silent at the old site"
+    assert "for a switchover" in failure(list, watch)[1], "a watch must not fall silent at the old site"
     writer.join()
     assert len(list(new.client().all())) == len(acknowledged) > 0
     with check("a client with the endpoints of both clusters moves over"):
@@ -393,7 +400,12 @@ def test_an_interrupted_switchover_can_be_given_up(site):
     eventually("the fence", lambda: (old.nodes[0].folder / "log").read_text().count("phase=fenced") == 2)
     switchover.kill()
     assert "switchover" in failure(old.client().put, b"a", b"2")[1]
-    pair.standby.refuses("standby", "resume", saying="nothing was done")
-    old.ok("standby", "resume")
+    pair.standby.refuses("standby", "resume", "--standby-is-lost", saying="nothing was done")
+    ctl = Spinectl(site.binaries, contexts)
+    ctl.ok("context", "set", "standby", *pair.standby.options())
+    ctl.ok("context", "set", "serving", *site.cluster().options())
+    refused = ctl.run("standby", "resume", "--context", "primary", "--standby-context", "serving")
+    assert refused.returncode == 1 and "nothing was done" in refused.stderr
+    ctl.ok("standby", "resume", "--context", "primary", "--standby-context", "standby")
     old.ok("put", "a", "3")
     patient(old, "a", "First")

@@ -33,7 +33,7 @@ class Standby:
         self.follower.kill()
         self.follower.wait()
         self.root.ok(*self.following, "--once")
-        warnings = self.root.ok("standby", "promote", "--new-repository", self.cluster.folder / "own", *self.options).stderr
+        warnings = self.root.ok("standby", "promote", "--rehearsal", "--new-repository", self.cluster.folder / "own", *self.options).stderr
         loads = [name for line in self.log.read_text().splitlines() if "loaded as of" in line for name in line.rpartition(": ")[2].split(", ")]
         # Only a break in the archive excuses that, and no fault of a run may cause one.
         if "restored in full" in warnings or loads.count("default") != 1:

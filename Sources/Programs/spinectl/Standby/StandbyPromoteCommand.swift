@@ -80,7 +80,7 @@ struct StandbyPromoteCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "promote", abstract: "Make a standby serve, after the loss of its primary.",
         discussion:
-            "Stop the primary first. Run the same command again after an interruption. After an attack, use `spinectl recover`.",
+            "It refuses while the primary's archive grows. Run the same command again after an interruption. After an attack, use `spinectl recover`.",
         examples: ["spinectl standby promote --context b --new-repository s3://b/own"])
 
     @Option(
@@ -88,13 +88,17 @@ struct StandbyPromoteCommand: AsyncParsableCommand {
             "Every write up to this time. (default: the end of the archive)", valueName: "time"),
         transform: UTCTime.argument)
     var toTime: UTCTime?
+    @Flag(help: "Promote although the primary still runs, and no client will write to both.")
+    var rehearsal: Bool = false
     @OptionGroup var holding: HoldOptions
     @OptionGroup var options: PromotionOptions
 
     func run() async throws {
         try await reportingFailures {
             var operation: PromoteOperation = try await options.operation()
-            operation.restore.holding = holding.policy
+            (operation.restore.holding, operation.allowsRunningPrimary) = (
+                holding.policy, rehearsal
+            )
             try options.report(try await operation.failOver(to: toTime))
         }
     }
@@ -136,15 +140,24 @@ struct StandbyResumeCommand: AsyncParsableCommand {
         commandName: "resume",
         abstract: "Let a primary serve again after an interrupted switchover.",
         discussion:
-            "First make sure that its standby has not been promoted, or both will take writes.",
-        examples: ["spinectl standby resume --context primary"])
+            "It refuses if the standby's promotion has begun, since both would take writes.",
+        examples: ["spinectl standby resume --context primary --standby-context standby"])
 
+    @Option(
+        help: ArgumentHelp(
+            "A context that names the standby, with its own credentials.", valueName: "name"))
+    var standbyContext: String?
+    @Flag(help: "The standby cannot be asked, and will never start again.") var standbyIsLost:
+        Bool = false
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
     mutating func validate() throws {
         connection.ignoreKeyspace(for: "standby")
         try connection.requireNamedCluster()
+        guard (standbyContext == nil) == standbyIsLost else {
+            throw ValidationError("give either --standby-context or --standby-is-lost")
+        }
     }
 
     func run() async throws {
@@ -153,6 +166,18 @@ struct StandbyResumeCommand: AsyncParsableCommand {
                 throw refusal(
                     "the cluster has become a standby, and serves only after a promotion; nothing was done"
                 )
+            }
+            if let standbyContext {
+                let isWaiting: Bool = try await connection.client(ofContext: standbyContext).closing
+                {
+                    let standby = try await Standby($0, Workspace(say: complain))
+                    return standby.isClosed && standby.begunTarget == nil
+                }
+                guard isWaiting else {
+                    throw refusal(
+                        "\(standbyContext) is not a standby that awaits its promotion; run the switchover again to finish it; nothing was done"
+                    )
+                }
             }
             try await StepDown(client).permit()
             try await StepDown(client).release()

@@ -19,6 +19,8 @@ package struct PromoteOperation {
     package var restore: RestoreOperation
     /// Of the standby's copy.
     package var lockMode: ObjectLock.Mode?
+    /// For a rehearsal, whose clients never reach the promoted cluster.
+    package var allowsRunningPrimary: Bool = false
     private let copy: BackupReader
     private let newRepository: RepositoryLocation
     private let target: RecoveryTarget
@@ -57,16 +59,41 @@ package struct PromoteOperation {
     package mutating func failOver(to time: UTCTime?) async throws -> Result {
         let (position, begun) = try await check()
         if begun == nil {
-            do { try await fetch(position) } catch {
+            var isRunning: Bool = false
+            do {
+                try await fetch(position)
+                if !allowsRunningPrimary { isRunning = try await isArchiveGrowing(position) }
+            } catch {
                 try Task.checkCancellation()
                 workspace.warn(
                     "the primary's repository is not copied to its end, so writes after \(UTCTime(microseconds: position.fetchedUs)) may be missing: \(error)"
+                )
+            }
+            guard !isRunning else {
+                throw BackupProblem(
+                    .refused,
+                    "the primary still writes to \(position.source), so both clusters would take writes; stop it, or use `spinectl standby switchover`; nothing was done"
                 )
             }
         }
         restore.target = time.map(RestoreTarget.time) ?? begun ?? .latest
         return try await startBackups(
             after: try await restore.run(from: .repository(copy), on: target.connection, workspace))
+    }
+
+    /// Watches for two of the archive's intervals, unless its end is older than an idle primary lets it become.
+    private func isArchiveGrowing(_ position: Spine_V1_StandbyPosition) async throws -> Bool {
+        let recent: [Chain.Entry] = try await entries(
+            from: position.lastSequence - min(position.lastSequence, 10))
+        guard let last = recent.last, UTCTime.now.seconds(since: last.created) < 120 else {
+            return false
+        }
+        let times: [UTCTime] = recent.filter { $0.kind == .segment }.map(\.created)
+        let interval: Double =
+            zip(times.dropFirst(), times).map { $0.seconds(since: $1) }.min() ?? 5
+        try await Task.sleep(for: .seconds(min(max(2 * interval, 2), 12)))
+        try await fetch(position)
+        return try await entries(from: last.sequence).last?.sequence != last.sequence
     }
 
     /// Stops the primary, promotes the standby with every write, and makes the primary a standby.
@@ -177,12 +204,16 @@ package struct PromoteOperation {
             retries: .immediate)
     }
 
-    private func lastSegment(from sequence: UInt64) async throws -> Chain.Entry? {
-        let entries: [Chain.Entry] = try await Chain(
+    private func entries(from sequence: UInt64) async throws -> [Chain.Entry] {
+        try await Chain(
             reading: try copy.location.open(reportingTo: workspace.warn), trust: copy.trust,
             workspace: workspace,
             ranges: [max(sequence, 1)...UInt64.max], listsPacks: false
         ).entries
+    }
+
+    private func lastSegment(from sequence: UInt64) async throws -> Chain.Entry? {
+        let entries: [Chain.Entry] = try await entries(from: sequence)
         return entries.last { $0.kind == .segment } ?? entries.last
     }
 
