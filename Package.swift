@@ -286,7 +286,8 @@ let package = Package(
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
                 "FHIRCore", "FHIRDatabase", "FHIRServer", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
-                "Routing", nioCore, log, protobuf,
+                "Routing", "Cryptography", "FHIRTerminology", "SNOMED", "SnapshotArchive",
+                "TransportSecurity", nioCore, log, protobuf,
             ]),
         .target(
             name: "NHSStore",
@@ -302,7 +303,7 @@ let package = Package(
                 "AccessModel", "Cryptography", "FHIRCore", "FHIRSearch", "FHIRDatabase",
                 "FHIRServer",
                 "FHIRValidation", "JSON", "NHSRecords", "Primitives", "RecordModel", "RecordStore",
-                "NHSStore", "Threading",
+                "NHSStore", "SNOMED", "Threading",
             ],
             swiftSettings: strict),
         // The console's HTML, CSS and JavaScript, as constants in the binary.
@@ -380,7 +381,7 @@ let package = Package(
                 "AccessModel", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "RPC", "Telemetry", "Threading",
-                "WireProtocol", "ObjectStorage", "Cryptography", nioCore, log, protobuf,
+                "WireProtocol", "ObjectStorage", "Cryptography", "SNOMED", nioCore, log, protobuf,
             ],
             swiftSettings: strict),
         .target(
@@ -391,7 +392,7 @@ let package = Package(
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "RPC", "WireProtocol", httpClient, nioCore,
-                nioHTTP1, nioPosix, log, protobuf, "Telemetry", "Sealing", "StoreAPI",
+                nioHTTP1, nioPosix, log, protobuf, "Telemetry", "Sealing", "StoreAPI", "SNOMED",
             ],
             swiftSettings: strict),
 
@@ -520,6 +521,7 @@ let package = Package(
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
                 "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP", "FHIRValidation",
                 "ProductVersion", "NHSRecords", "FHIRDatabase", "JSON", "Surveys",
+                "FHIRTerminology", "SNOMED", "TerminologyImport",
             ],
             swiftSettings: strict),
 

@@ -39,6 +39,8 @@ package struct DatabaseSettings: Sendable {
     package var serviceBases: [RecordOwner: String] = [:]
     /// The base that holds the directory of organisations.
     package var directoryBase: String?
+    /// nil has no terminology release.
+    package var releases: (any ReleaseSource)?
     /// Shared by all bases of a process.
     package let rules: any ServiceRules
     /// What the background work of `rules` needs of the cluster's settings. Only they read it.

@@ -51,6 +51,7 @@ package struct FHIRFailure: Error, Sendable {
         case tooLong = "too-long"
         case tooCostly = "too-costly"
         case businessRule = "business-rule"
+        case codeInvalid = "code-invalid"
     }
 
     /// What callers compare, in place of `diagnostics`.
@@ -71,6 +72,8 @@ package struct FHIRFailure: Error, Sendable {
     package var diagnostics: String
     /// FHIRPath of the element that it is about.
     package var expression: String?
+    /// The codings of the issue's `details`.
+    package var details: JSONValue?
     /// The version that deleted the resource.
     package var version: Revision?
     /// The methods that the URL allows instead.
@@ -209,7 +212,10 @@ package struct FHIRFailure: Error, Sendable {
             let kind: Kind =
                 error.kind == .notFound
                 ? .missing : error.kind == .tooCostly ? .brokenRule : .invalidRequest
-            self.init(kind, IssueCode(rawValue: error.kind.rawValue) ?? .invalid, error.message)
+            self.init(
+                kind, IssueCode(rawValue: error.kind.rawValue) ?? .invalid, error.message,
+                expression: error.expression)
+            details = error.details
         case let error as PatchError:
             switch error.kind {
             case .malformed: self.init(.invalidRequest, .structure, error.message)
@@ -263,6 +269,10 @@ package struct FHIRFailure: Error, Sendable {
             "severity": "error", "code": .string(code.rawValue),
             "diagnostics": .string(diagnostics),
         ])
+        if let details {
+            issue.set(
+                "details", to: ["coding": details, "text": .string(diagnostics)], after: "code")
+        }
         if let expression { issue["expression"] = [.string(expression)] }
         switch cause {
         case .referredTo(let name):

@@ -31,6 +31,9 @@ package struct Criterion {
     var opposite: (parameter: Parameter, filters: [TermFilter])?
     /// The stored text of a resource that matches has it.
     var hint: TextHint?
+    /// Set if the criterion, or the one that it negates, only tests this parameter against these sets of codes.
+    var judgedParameter: Parameter?
+    var judges: [CodeJudge] = []
 
     /// For `SearchView.unindexed`.
     var clauses: [[TermRange]] { ((filters.map { [$0] } ?? []) + implied).map { $0.map(\.range) } }
@@ -88,6 +91,7 @@ package struct Criterion {
     var negated: Criterion {
         var negation = Criterion(matches: { [matches] in try !matches($0) })
         if let parameter, let filters { negation.opposite = (parameter, filters) }
+        (negation.judgedParameter, negation.judges) = (judgedParameter, judges)
         return negation
     }
 }
@@ -105,8 +109,12 @@ extension SearchView {
         guard parameter.isOwnURL else {
             return Criterion(
                 matches: { [zone] in
-                    parameter.values(in: $0.node, zone: zone).contains(where: test.matches)
-                }, filters: filters)
+                    let isMatch: Bool = parameter.values(in: $0.node, zone: zone).contains(
+                        where: test.matches)
+                    try test.judges.requireNoFailure()
+                    return isMatch
+                }, filters: filters, judgedParameter: test.judges.isEmpty ? nil : parameter,
+                judges: test.judges)
         }
         return Criterion(
             matches: {
@@ -308,21 +316,12 @@ extension SearchView {
         return .any(of: [same, extended])
     }
 
-    private func codeTest(_ set: CodeSet, _ parser: ValueParser) throws -> ValueTest {
-        let members = Set(
-            try codes(set).map { Term.make(parser.id, .token, $0.code.utf8, $0.system) })
-        let filters: [TermFilter] =
-            members.count <= limits.valuesMax
-            ? members.map { .exact($0) }
-            : [
-                TermFilter(
-                    range: .prefix(Term.make(parser.id, .token)), accepts: members.contains,
-                    isExact: true)
-            ]
-        return ValueTest(
-            matches: {
-                guard case .token(let system, let code) = $0 else { return false }
-                return members.contains(Term.make(parser.id, .token, code.utf8, system))
-            }, filters: filters)
+    private func codeTest(_ question: CodeJudge.Question, _ parser: ValueParser) throws -> ValueTest
+    {
+        guard let judge = try terminology?.judge(question, in: self) else {
+            throw SearchError(.unsupported, "No terminology is available")
+        }
+        if judge.doubts == .release { releaseJudges += 1 }
+        return judge.test(parser.id)
     }
 }

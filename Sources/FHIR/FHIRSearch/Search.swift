@@ -22,6 +22,8 @@ package struct Search {
 
     let view: SearchView
     var criteria: [(type: String, criteria: [Criterion])]
+    /// The criteria that `$lastn` has replaced by the keys of their latest matches.
+    private(set) var selecting: [(type: String, criteria: [Criterion])]?
     private var sort: [SortKey] = []
     private var includes: [Include] = []
     private var parameterCount = 0
@@ -94,6 +96,7 @@ package struct Search {
     /// Turns a search of Observations into `$lastn`.
     package mutating func keepLatestObservations(max: Int) throws {
         let keys = try view.latestObservations(criteria[0].criteria, max: max)
+        selecting = criteria
         criteria[0].criteria = [.keys(keys)]
         var newest = SortKey("-date")
         newest.closesOpenPeriods = true

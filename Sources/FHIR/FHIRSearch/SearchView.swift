@@ -10,13 +10,6 @@ import RecordStore
 /// The index describes the newest versions only. A view adds the resources that the index lacks: those that have been
 /// replaced or deleted since its revision, and those that are not indexed yet.
 package final class SearchView {
-    /// Resolves the token modifiers `:in`, `:not-in`, `:below` and `:above`.
-    package enum CodeSet {
-        case valueSet(String)
-        case below(system: String, code: String)
-        case above(system: String, code: String)
-    }
-
     /// nil for a view that reaches every partition by lookups.
     let ownReader: RecordReader?
     /// In a partitioned base, it reads one partition only.
@@ -55,9 +48,9 @@ package final class SearchView {
     package var mount: String = ""
     /// For the prefix `ap`, in microseconds since 1970.
     package var now: Int64 = 0
-    package var codes: (CodeSet) throws -> [(system: String, code: String)] = { _ in
-        throw SearchError(.unsupported, "No terminology is available")
-    }
+    package var terminology: (any ViewTerminology)?
+    /// The number of its criteria's judges that use a terminology release.
+    var releaseJudges: Int = 0
     /// From the view's `ViewPolicy`, like the next two. nil shows all resources.
     package internal(set) var confinement: Confinement?
     package internal(set) var screen: Screen?
@@ -111,6 +104,7 @@ package final class SearchView {
     var computedTerms: [Bytes: DerivedTerms] = [:]
 
     private var retainedBytes = 0
+    private var conceptCount: Int = 0
     private var replaced: [Bytes]?
     private var unindexedByPrefix: [Bytes: [Hit]] = [:]
     private var outlinedByPrefix: [Bytes: [(key: Bytes, terms: TermOutline)]] = [:]
@@ -209,6 +203,13 @@ package final class SearchView {
         let before = plan.rows / SearchLimits.stepsPerWork
         plan.rows += steps
         try charge(plan.rows / SearchLimits.stepsPerWork - before)
+    }
+
+    /// For the concepts and rules that a terminology examines.
+    package func charge(concepts: Int) throws {
+        conceptCount += concepts
+        try charge(conceptCount / 16)
+        conceptCount %= 16
     }
 
     func chargeSeek() throws {

@@ -8,11 +8,15 @@ struct ValueTest {
     var matches: (ElementValue) -> Bool
     /// A resource with a matching value has a term in one of these. nil if the index cannot help.
     var filters: [TermFilter]?
+    /// The sets of codes that it tests.
+    var judges: [CodeJudge] = []
 
     static func any(of tests: [ValueTest]) -> ValueTest {
         ValueTest(
             matches: { value in tests.contains { $0.matches(value) } },
-            filters: tests.contains { $0.filters == nil } ? nil : tests.flatMap { $0.filters ?? [] }
+            filters: tests.contains { $0.filters == nil }
+                ? nil : tests.flatMap { $0.filters ?? [] },
+            judges: tests.flatMap(\.judges)
         )
     }
 

@@ -24,6 +24,8 @@ struct FHIRRequest: Sendable {
     var ifNoneExist: String?
     /// Microseconds since 1970.
     var ifModifiedSince: Int64?
+    /// Only for an operation.
+    var acceptLanguage: String?
     var prefer = Preferences()
     var body: Body = .none
     var provenance: SentProvenance?

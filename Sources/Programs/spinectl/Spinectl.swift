@@ -28,7 +28,10 @@ struct Spinectl: AsyncParsableCommand {
                 ]),
             CommandGroup(
                 name: "FHIR and NHS",
-                subcommands: [FHIRCommand.self, PDSCommand.self, EPSCommand.self, ODSCommand.self]),
+                subcommands: [
+                    FHIRCommand.self, PDSCommand.self, EPSCommand.self, ODSCommand.self,
+                    TerminologyCommand.self,
+                ]),
             CommandGroup(
                 name: "Monitoring",
                 subcommands: [

@@ -146,6 +146,7 @@ struct ClientListeners {
             .merging(TransferService(store: direct).trustedMethods) { $1 }
             .merging(GroupService(store: direct).trustedMethods) { $1 }
             .merging(reconcile.trustedMethods) { $1 }
+            .merging(ReleaseRecords.trustedMethods(direct)) { $1 }
         let pages = HTTPStatusService(store: direct, servesClients: { !readiness.isStarting })
         let measurements = balancing.methods.merging(traffic.methods) { $1 }
             .merging(PeerChannel.methods(serving: pages.handler)) { $1 }

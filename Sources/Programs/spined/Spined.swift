@@ -3,6 +3,7 @@ import AdminAPI
 import ArgumentParser
 import EtcdAPI
 import FHIRCore
+import FHIRAPI
 import FHIRDatabase
 import FHIRServer
 import Foundation
@@ -354,6 +355,13 @@ struct Spined: AsyncParsableCommand {
         }
         var fhirSettings = fhirOptions.settings
         fhirSettings.database.isSandbox = safety.sandbox
+        let releases = ReleaseFollower(
+            ReleaseRecords(store: store) { node.forwarding.client(of: $0, isLasting: false) },
+            directory: "\(configuration.dataDirectory)/terminology", logger: logger)
+        let loading = Task { await releases.run() }
+        defer { loading.cancel() }
+        node.addMetrics { releases.metrics() }
+        fhirSettings.database.releases = releases
         update(follower.used)(&fhirSettings)
         fhirSettings.updates.areConfirmed = false
         fhirSettings.memory = node.configuration.processLimits.memory

@@ -12,7 +12,7 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
 package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case install, upgrades, rotate, alerts, backup, space, clocks, stalls, zones, integrity
     case membership, recovery, tls, audit, keyspaces, encryption, signatures, ods, overload
-    case health, mirror, standby
+    case health, mirror, standby, terminology
     case replaceNode = "replace-node"
     case loseZone = "lose-zone"
     case loseQuorum = "lose-quorum"

@@ -106,6 +106,7 @@ extension Examination {
             checkRestoredIndexes()
             checkDirectory()
             checkExceptions()
+            checkTerminology()
             checkTransactions()
         case .members:
             checkMembers()

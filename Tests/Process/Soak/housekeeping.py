@@ -8,6 +8,7 @@ from lib import prescriptions as rx
 from NHS import eps_client, organisations
 
 from .deployment import PDS_BASE
+from .meanings import import_releases, switch_release
 from .moving_in import answer_a_questionnaire, migrate, switch_a_parameter
 from .prescriptions import PHARMACIES
 from .rest import REST
@@ -28,6 +29,7 @@ class Housekeeping:
         world.insist("settings", "set", "eps-retention", "1s")
         self.world, self.stops = world, threading.Event()
         self.service, self.root = (REST(world.deployment, each) for each in (world.connections, world.root_connections))
+        self.releases = import_releases(world)
         self.client = in_background(self._run)
 
     def finish(self) -> None:
@@ -54,6 +56,7 @@ class Housekeeping:
             answer_a_questionnaire(self.root, turn)
             switch_a_parameter(self.root, turn)
             tabulate(self.root, turn)
+            switch_release(self.world, self.root, self.releases, turn)
             # Ever more rarely, because it reads the whole base.
             if turn.bit_count() == 1:
                 migrate(self.world, self.root, turn)

@@ -123,7 +123,7 @@ class Scenario:
         """Stops the load, and waits until the cluster is healthy. Returns a time after the last write."""
         def is_placed() -> None:
             statuses = {name: row["status"] for name, row in world.keyspaces().items()}
-            require(statuses == dict.fromkeys(["system", *NHS_BASES, *groups, *world.workloads, *world.copies], "ready"), statuses)
+            require(statuses == dict.fromkeys(["system", "terminology", *NHS_BASES, *groups, *world.workloads, *world.copies], "ready"), statuses)
 
         world = self.world
         groups = [f"audit_{number + 1}" for number in range(world.audit_groups)]

@@ -113,6 +113,12 @@ import Testing
         ([#"spine_eps_exceptions{kind="not-nominated"}"#: 2], nil),
         (["spine_eps_exceptions_lag_seconds": 301], "critical keyspaces n2 eps-exceptions"),
         (["spine_eps_exceptions_lag_seconds": 20], nil),
+        (["spine_terminology_problems": 1], "critical keyspaces n2 terminology"),
+        (
+            ["spine_terminology_problems": 1, "spine_terminology_release": 1],
+            "warning keyspaces n2 terminology"
+        ),
+        (["spine_terminology_problems": 0], nil),
         (["spine_keyspaces_not_restored": 1], "warning keyspaces - recovery"),
         (
             [#"spine_transaction_in_doubt_seconds{keyspace="a.2",decider="a.1"}"#: 9],

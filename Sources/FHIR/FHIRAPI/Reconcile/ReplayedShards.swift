@@ -45,7 +45,7 @@ struct ReplayedShards: Sendable {
         ]
     }
 
-    private static func method(
+    static func method(
         _ handle: @escaping @Sendable (Bytes, RequestContext) async throws -> Bytes
     ) -> RPCMethod {
         .unary { message, call, reply in

@@ -67,6 +67,11 @@ package struct ExportSelection: Sendable {
         for type in parameters.filters.keys.sorted() {
             _ = try parameters.searches(of: type, in: view)
         }
+        if let since = parameters.since,
+            try (view.terminology as? ViewRelease)?.mayHaveChanged(since: since, in: view) == true
+        {
+            throw ExportJob.lostPast("the terminology that the filters use has changed")
+        }
     }
 
     /// Whether the file starts with the resources that are found by walking each patient's record. The rest of it has those

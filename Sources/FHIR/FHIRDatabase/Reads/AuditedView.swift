@@ -76,6 +76,35 @@ package struct AuditedView {
     }
 
     package func terminology() throws -> Terminology { try Validation(db).meteredTerminology(view) }
+
+    /// The result of `memberOf()` for each string, Coding or CodeableConcept; nil if it rests on a code that cannot be judged.
+    package func areMembers(_ values: [JSONValue], of valueSet: String) throws -> [Bool?] {
+        let definitions = Definitions(db)
+        var matcher: CodeMatcher?
+        return try values.map { value in
+            if let code = value.string {
+                let found: Membership = try definitions.terminology(view).contains(
+                    system: nil, code: code, valueSet: valueSet)
+                if case .unknown(let reason) = found {
+                    throw TerminologyError(.notSupported, reason)
+                }
+                return found == .member
+            }
+            matcher = try matcher ?? definitions.matcher(for: .valueSet(valueSet), in: view)
+            var result: Bool? = false
+            for coding in value["coding"]?.array ?? [value] {
+                guard let system = coding["system"]?.string, let code = coding["code"]?.string
+                else { continue }
+                switch try matcher?.judge(system: system, code: code) {
+                case .member, .doubtful(true, _): return true
+                case .doubtful: result = nil
+                case .notMember, nil: break
+                }
+            }
+            return result
+        }
+    }
+
     package func profileValidator() throws -> ProfileValidator {
         try Definitions(db).profileValidator(view)
     }
@@ -96,6 +125,17 @@ extension Database {
         try await withView(base: base, linearizable: linearizable, for: permissions) {
             try body(AuditedView(view: $0, db: self))
         }
+    }
+
+    /// `withAuditedView` that first runs on the request's event loop, so `body` must bound its own work.
+    package func withBriefAuditedView<Value: Sendable>(
+        base: String, _ body: @escaping @Sendable (AuditedView) throws -> Value
+    ) async throws(FHIRFailure) -> Value {
+        try await ViewRunner(self).run(
+            ViewOptions(base: base, permissions: .read, isBrief: true, isOptimistic: true)
+        ) {
+            try body(AuditedView(view: $0, db: self))
+        }.value
     }
 
     /// The `Type/id` for a message, which is audited as a read; nil if the resource is hidden from the caller.

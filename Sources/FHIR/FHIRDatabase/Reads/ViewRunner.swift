@@ -57,6 +57,7 @@ struct ViewRunner: Sendable {
         var identities: RegistryReads.Known?
         var parsed: ParsedResources?
         var account: RequestAccount?
+        let release: ViewRelease
         /// Up to this, the account is not refused a further resource: a view that only looks something up must not
         /// fail because of other requests.
         var unrefusedBytes: Int = 0
@@ -75,7 +76,7 @@ struct ViewRunner: Sendable {
             _ db: Database, _ options: ViewOptions, _ snapshot: PartitionSnapshot,
             _ body: @escaping Body, _ discard: @escaping @Sendable () -> Void
         ) {
-            self.discard = discard
+            (self.discard, release) = (discard, ViewRelease(db))
             (self.db, self.options, self.snapshot, self.body) = (db, options, snapshot, body)
         }
 
@@ -137,7 +138,7 @@ struct ViewRunner: Sendable {
             (view.base, view.mount) = (options.base, db.mount)
             (view.otherBases, view.formerBase) = db.otherNames
             view.now = Int64(clamping: now)
-            view.codes = { [unowned view, db] in try Definitions(db).codes($0, in: view) }
+            view.terminology = release
             (view.parsed, view.registryLink) = (parsed, db.services)
             (view.memory, unrefusedBytes) = (self, (account?.bytes ?? 0) + 1 << 20)
             view.registry = identities.map(RegistryReads.init)
@@ -254,10 +255,12 @@ struct ViewRunner: Sendable {
             try db.charge(work: used, ofViewWith: work, to: context?.values.account)
             guard
                 rounds.lacksDefinitions || !rounds.missing.isEmpty || !rounds.missingNumbers.isEmpty
+                    || rounds.release.isWanted
             else { return }
             guard work <= 4 * db.limits.search.workMax, bytes <= db.limits.lookupBytesMax,
                 !Task.isCancelled
             else { break }
+            if rounds.release.isWanted { await rounds.release.fetch() }
             if rounds.lacksDefinitions {
                 rounds.known.definitions = try await base?.definitions.current(db)
             }

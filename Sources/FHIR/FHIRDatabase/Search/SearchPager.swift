@@ -109,6 +109,7 @@ struct SearchPager: Sendable {
         db.audit?.note(patients: reply.chained)
         var page = try SearchsetPage(asked, types: reply.types, unknown: reply.unknown, view)
         var counted: PatientClues? = try call.evaluate(search, in: view, by: searcher, into: &reply)
+        if !reply.doubts.isEmpty { db.audit?.note(patients: reply.chained) }
         try show(reply.matches, on: &page, view)
         page.plan = asked.explains ? view.plan.description : nil
         var here: PagePosition = start
@@ -138,6 +139,7 @@ struct SearchPager: Sendable {
         _ page: inout SearchsetPage, with found: Gathered<SearchCall.Reply>, at here: PagePosition,
         offsetMax: Int
     ) {
+        page.notices += found.reply.doubts
         let shown: Int = page.matches.count
         precondition(
             shown <= call.count, "a page has \(shown) matches for a _count of \(call.count)")

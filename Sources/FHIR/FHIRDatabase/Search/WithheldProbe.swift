@@ -4,7 +4,7 @@ import FHIRSearch
 ///
 /// It keeps only the types and the patient of the user's search, so the notice tells nothing of a resource's content.
 struct WithheldProbe: Sendable {
-    private static let patientNames = Set(
+    static let patientNames = Set(
         ["patient", "subject", "patient:Patient", "subject:Patient"].flatMap {
             [$0, "\($0).identifier", "\($0):identifier"]
         })

@@ -9,6 +9,7 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import SNOMED
 import Threading
 
 /// The profiles and terminology of a base.
@@ -41,39 +42,34 @@ package struct Definitions: Sendable {
     func profileValidator(_ view: SearchView) throws -> ProfileValidator {
         let loaded = try loadedDefinitions(view)
         var validator = ProfileValidator(
-            source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache)
+            source: StoredDefinitions(view: view, loaded: loaded, needsRelease: false),
+            cache: loaded.cache)
         validator.now = Temporal(
             microsecondsSinceEpoch: Int64(clamping: wallClockMicroseconds()), offsetMinutes: 0)
         return validator
     }
 
-    package func codes(_ set: SearchView.CodeSet, in view: SearchView) throws -> [(
-        system: String, code: String
-    )] {
-        let terminology = try terminology(view)
-        switch set {
-        case .valueSet(let url):
-            let relative = view.localBases(view.base).path(of: url) ?? url
-            let stored =
-                relative.hasPrefix("ValueSet/")
-                ? try view.asServer(.definitions) { try view.resource(Bytes(relative.utf8)) } : nil
-            do {
-                let expansion =
-                    try stored.map { try terminology.expand(ValueSet(.object($0.tree))) }
-                    ?? terminology.expand(url: url)
-                return expansion.members.map { ($0.system, $0.code) }
-            } catch let error as TerminologyError where error.kind == .notFound {
-                throw SearchError(.invalid, error.message)
+    func matcher(for question: CodeJudge.Question, in view: SearchView) throws -> CodeMatcher {
+        var terminology: Terminology = try terminology(view)
+        terminology.charge = view.charge(concepts:)
+        do {
+            switch question {
+            case .valueSet(let url):
+                let relative: String = view.localBases(view.base).path(of: url) ?? url
+                let stored: Resource? =
+                    relative.hasPrefix("ValueSet/")
+                    ? try view.asServer(.definitions) { try view.resource(Bytes(relative.utf8)) }
+                    : nil
+                return try stored.map { try terminology.matcher(ValueSet(.object($0.tree))) }
+                    ?? terminology.matcher(valueSet: url)
+            case .below(let system, let code):
+                return try terminology.matcher(below: code, in: system)
+            case .above(let system, let code):
+                return try terminology.matcher(above: code, in: system)
             }
-        case .below(let system, let code), .above(let system, let code):
-            guard let sets = try terminology.subsumption(system: system, code: code) else {
-                throw SearchError(
-                    .unsupported,
-                    "Modifiers :below and :above need the complete CodeSystem \(system), which is not loaded"
-                )
-            }
-            guard case .below = set else { return sets.ancestors.map { (system, $0) } }
-            return sets.descendants.map { (system, $0) }
+        } catch let error as TerminologyError where error.kind == .notFound {
+            if case .valueSet = question { throw SearchError(.invalid, error.message) }
+            throw SearchError(.unsupported, error.message)
         }
     }
 }
@@ -84,8 +80,42 @@ struct StoredDefinitions: DefinitionSource {
     let loaded: LoadedDefinitions
     /// They count as applied, so `loaded` must not be shared.
     var pending: WriteSet?
+    /// False for validation, which warns of codes that it cannot check, so that an unavailable release stops no write.
+    var needsRelease: Bool = true
+
+    func release() throws -> Release? {
+        let release: ViewRelease? = view.terminology as? ViewRelease
+        do { return try release?.get() } catch {
+            guard needsRelease || release?.isWanted == true else { return nil }
+            throw error
+        }
+    }
+
+    func codeSystems() throws -> [Canonical] {
+        try view.asServer(.definitions) {
+            try view.findAll("CodeSystem", []).map { try $0.resource(in: view).tree }
+        }
+        .compactMap { tree in
+            tree["url"]?.string.map { Canonical(url: $0, version: tree["version"]?.string) }
+        }
+    }
+
+    func conceptMaps() throws -> [JSONValue] {
+        try view.asServer(.definitions) {
+            try view.findAll("ConceptMap", []).map { try $0.resource(in: view) }
+        }.map { .object($0.tree) }
+    }
 
     func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
+        // These are neither cached nor among the `SharedDefinitions`.
+        if type == "ConceptMap" {
+            return Self.newest(
+                try view.asServer(.definitions) {
+                    try view.canonical(type, url: url, version: version)
+                }
+            )
+            .map { .object($0.tree) }
+        }
         if type == "Questionnaire" {
             return try view.asServer(.definitions) { try questionnaire(url, version) }.map {
                 .object($0.tree)

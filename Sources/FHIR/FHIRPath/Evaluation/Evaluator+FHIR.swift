@@ -58,6 +58,7 @@ extension Evaluator {
             return result
         case .memberOf:
             guard let url = try argument.string(for: function.label) else { return nil }
+            if let lookup = row?.memberOf { return lookup(item.json, url) }
             if let result = environment.memberOf?(item, url) { return result }
             return try isInRequiredValueSet(item, url)
         default:

@@ -9,6 +9,7 @@ struct RowContext {
     /// Absolute references that start with this are local. It ends with a slash.
     var base: String
     var patient: ViewEnvironment.PatientLookup
+    var memberOf: ViewEnvironment.CodeLookup?
 }
 
 /// The functions that SQL on FHIR adds to FHIRPath.

@@ -67,7 +67,11 @@ package struct ViewDefinition: Sendable {
 package struct ViewEnvironment {
     /// Returns the current NHS number or the pseudonym of the patient whom a Reference names; nil if there is none.
     package typealias PatientLookup = (_ reference: JSONValue, _ isPseudonym: Bool) -> String?
+    /// Whether a string, Coding or CodeableConcept is in a value set; nil if that cannot be judged.
+    package typealias CodeLookup = (_ value: JSONValue, _ valueSet: String) -> Bool?
 
+    /// Without it, `memberOf()` knows only the value sets of R4's required bindings.
+    package var memberOf: CodeLookup?
     let base: String
     let now: Temporal?
     let isValid: (String, PrimitiveType) -> Bool

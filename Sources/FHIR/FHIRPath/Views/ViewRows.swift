@@ -64,8 +64,12 @@ extension ViewDefinition {
 private struct RowBuilder {
     typealias Selection = ViewDefinition.Selection
 
-    /// Notes that `resolve()` has met a reference to another resource.
-    private final class Outside { var isReached = false }
+    private final class Outside {
+        /// `resolve()` has met a reference to another resource.
+        var isReached = false
+        /// `memberOf()` has met a code that cannot be judged.
+        var hasDoubt: Bool = false
+    }
 
     var evaluator: Evaluator
     private let outside: Outside
@@ -81,6 +85,12 @@ private struct RowBuilder {
         (self.outside, self.view) = (outside, view)
         evaluator = Evaluator(context: resource, environment: environment)
         evaluator.row = RowContext(base: view.base + "/", patient: view.patient)
+        guard let lookup = view.memberOf else { return }
+        evaluator.row?.memberOf = { value, valueSet in
+            let isMember: Bool? = lookup(value, valueSet)
+            if isMember == nil { outside.hasDoubt = true }
+            return isMember
+        }
     }
 
     private mutating func run(_ path: ViewDefinition.Path, on item: FHIRPathValue, index: Int)
@@ -105,6 +115,7 @@ private struct RowBuilder {
         var undecided: ViewError?
         for path in conditions {
             let items: FHIRPathCollection
+            outside.hasDoubt = false
             do { items = try run(path, on: resource, index: 0) } catch {
                 // A later condition may leave the resource out in any case.
                 guard error.isUndecided else { throw error }
@@ -113,6 +124,12 @@ private struct RowBuilder {
             }
             switch items.first?.operand {
             case .boolean(true)? where items.count == 1: continue
+            case nil where items.isEmpty && outside.hasDoubt:
+                undecided = ViewError(
+                    at: path.location,
+                    "memberOf() cannot judge a code that is newer than the terminology, or retired without a successor. "
+                        + "Add .allTrue() to it to keep such resources, or .anyTrue() to leave them out"
+                )
             case .boolean(false)? where items.count == 1, nil where items.count <= 1: return false
             default:
                 let found = items.count > 1 ? "\(items.count) values" : items[0].typeName

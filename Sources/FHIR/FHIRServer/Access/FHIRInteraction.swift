@@ -27,6 +27,8 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case expand = "$expand"
     case validateCode = "$validate-code"
     case lookup = "$lookup"
+    case subsumes = "$subsumes"
+    case translate = "$translate"
     case subscriptionStatus = "$status"
     case reindex = "$reindex"
     case expunge = "$expunge"
@@ -94,7 +96,7 @@ extension FHIRRequest {
         case .meta, .subscriptionStatus: return .some(isInstance ? .read : .search, of: type)
         case .validate: return isInstance ? .some(.read, of: type) : .anyScope
         // These find definitions by URL, among all that are stored.
-        case .expand, .validateCode, .lookup: return .all(.read, of: type)
+        case .expand, .validateCode, .lookup, .subsumes, .translate: return .all(.read, of: type)
         case .reindex: return .all(method == .post ? .update : .search, of: nil)
         case .expunge: return .expunge
         case .unprotect: return .all([.read, .update], of: type)

@@ -1,5 +1,6 @@
 import FHIRDatabase
 import Primitives
+import SNOMED
 
 extension ResourceStore {
     /// For a service's own work, which has no caller and is not audited.
@@ -13,6 +14,21 @@ extension ResourceStore {
 
     package var serviceCaller: ServiceCaller { service.db.serviceCaller }
     package var directoryReader: DirectoryReader { service.db.directoryReader }
+
+    /// The terminology release. Without `withRelease`, it may be one that has just been replaced.
+    package var release: Result<Release?, FHIRFailure> {
+        confirmedRelease ?? .success(service.db.settings.releases?.latest)
+    }
+
+    package func withRelease() async -> ResourceStore {
+        var store: ResourceStore = self
+        do {
+            store.confirmedRelease = .success(try await service.db.settings.releases?.current())
+        } catch {
+            store.confirmedRelease = .failure(error)
+        }
+        return store
+    }
 
     package func notes(named name: String, adding text: Bytes? = nil, onlyIfFirst: Bool = false)
         async throws(FHIRFailure) -> [Bytes]

@@ -7,6 +7,7 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import SNOMED
 import Threading
 
 /// The FHIR layer as a facade uses it during one request. Writes are validated, indexed, versioned and audited like
@@ -103,6 +104,8 @@ package struct ResourceStore: Sendable {
     let base: String
     /// The service whose API has received the request.
     private let owner: RecordOwner?
+    /// Set by `withRelease`.
+    var confirmedRelease: Result<Release?, FHIRFailure>?
 
     init(service: FHIRService, base: String, owner: RecordOwner? = nil, wantsMarks: Bool = false) {
         self.owner = owner

@@ -248,6 +248,7 @@ struct FHIRResponder: Sendable {
             method: method, route: route, query: target.query, base: base)
         request.ifMatch = head.fields[.ifMatch]
         request.ifNoneMatch = head.fields[.ifNoneMatch]
+        if case .operation = request.route { request.acceptLanguage = head.fields[.acceptLanguage] }
         request.ifNoneExist = head.fields[.ifNoneExist]
         // RFC 9110 §13.1.3 has a value that is not a date ignored.
         request.ifModifiedSince = head.fields[.ifModifiedSince].flatMap(HTTPDate.parse)

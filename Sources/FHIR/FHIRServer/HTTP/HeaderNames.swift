@@ -4,6 +4,7 @@ import Telemetry
 extension MessageHeaders.Name {
     static let accept: Self = Self("Accept")!
     static let acceptEncoding: Self = Self("Accept-Encoding")!
+    static let acceptLanguage: Self = Self("Accept-Language")!
     static let acceptRanges: Self = Self("Accept-Ranges")!
     static let accessControlAllowHeaders: Self = Self("Access-Control-Allow-Headers")!
     static let accessControlAllowMethods: Self = Self("Access-Control-Allow-Methods")!

@@ -2,7 +2,6 @@ import AccessModel
 import FHIRCore
 import FHIRDatabase
 import FHIRSearch
-import FHIRTerminology
 import JSON
 import Primitives
 import RecordModel
@@ -30,9 +29,9 @@ struct FHIROperation: Sendable {
             && type.map { types?.contains($0) ?? true } ?? true
     }
 
-    private static let r4 = "http://hl7.org/fhir/OperationDefinition/"
+    static let r4 = "http://hl7.org/fhir/OperationDefinition/"
 
-    static let all = core + merges + exports + views + [content]
+    static let all = core + terminology + merges + exports + views + [content]
 
     private static let core: [FHIROperation] = [
         .init(
@@ -94,38 +93,6 @@ struct FHIROperation: Sendable {
             definition: r4 + "Resource-meta-delete", changesState: true
         ) {
             try await $0.changeMeta($1, adding: false)
-        },
-        .init(
-            name: "expand", types: ["ValueSet"], levels: [.type, .instance],
-            definition: r4 + "ValueSet-expand"
-        ) {
-            try await $0.terminologyOperation($1) {
-                try $0.expandOperation($1, instance: $2, timestamp: FHIRService.instantNow)
-            }
-        },
-        .init(
-            name: "validate-code", types: ["ValueSet"], levels: [.type, .instance],
-            definition: r4 + "ValueSet-validate-code"
-        ) {
-            try await $0.terminologyOperation($1) {
-                try $0.validateCodeInValueSet($1, instance: $2)
-            }
-        },
-        .init(
-            name: "validate-code", types: ["CodeSystem"], levels: [.type, .instance],
-            definition: r4 + "CodeSystem-validate-code"
-        ) {
-            try await $0.terminologyOperation($1) {
-                try $0.validateCodeInCodeSystem($1, instance: $2)
-            }
-        },
-        .init(
-            name: "lookup", types: ["CodeSystem"], levels: [.type],
-            definition: r4 + "CodeSystem-lookup"
-        ) {
-            try await $0.terminologyOperation($1) { terminology, parameters, _ in
-                try terminology.lookupOperation(parameters)
-            }
         },
         .init(
             name: "status", types: ["Subscription"], levels: [.type, .instance],
@@ -190,7 +157,7 @@ struct OperationCall: Sendable {
         guard let listed = (body["parameter"] ?? []).array else {
             throw FHIRFailure(400, .structure, "Parameters.parameter is not an array")
         }
-        let takesParts = name == "sql-export"
+        let takesParts = name == "sql-export" || name == "translate"
         for (number, parameter) in listed.enumerated() {
             let values =
                 parameter.object?.members.filter {
@@ -257,20 +224,4 @@ extension FHIRService {
     }
 
     static var instantNow: String { Moment.instant(microseconds: wallClockMicroseconds()) }
-
-    /// - Parameter body: takes the parameters, and the stored resource if the URL names one.
-    func terminologyOperation(
-        _ call: OperationCall,
-        _ body:
-            @escaping @Sendable (Terminology, OperationParameters, JSONValue?) throws -> JSONValue
-    ) async throws(FHIRFailure) -> FHIRAnswer {
-        try await db.withAuditedView(base: call.request.base, for: .read) { view in
-            let instance = call.id == nil ? nil : try call.instance(in: view).rendered
-            return FHIRAnswer(
-                status: 200,
-                body: try body(
-                    view.terminology(), OperationParameters(call.parameters),
-                    instance))
-        }
-    }
 }

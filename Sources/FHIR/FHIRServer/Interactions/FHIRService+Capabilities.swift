@@ -2,29 +2,37 @@ import FHIRCore
 import FHIRDatabase
 import FHIRSchema
 import FHIRSearch
+import FHIRTerminology
 import JSON
 
 extension FHIRService {
     /// When this statement's contents last changed.
-    private static let statementDate = "2027-01-09"
+    private static let statementDate = "2027-01-10"
 
-    private func terminologyCapabilities(_ request: FHIRRequest) -> JSONValue {
-        [
+    /// Anybody may read it, so it leaves out the stored code systems.
+    private func terminologyCapabilities(_ request: FHIRRequest) throws(FHIRFailure)
+        -> JSONValue
+    {
+        let head = JSONObject([
             "resourceType": "TerminologyCapabilities", "status": "active",
             "date": .string(Self.statementDate), "kind": "instance",
             "implementation": [
                 "description": "GET CodeSystem lists the code systems that were added to R4's own",
                 "url": .string(request.base),
             ],
-            "expansion": ["hierarchical": false, "paging": true],
-            "validateCode": ["translations": false],
-        ]
+        ])
+        let source = InMemoryDefinitions(release: db.settings.releases?.latest)
+        let rest: JSONValue
+        do { rest = try Terminology(source: source).capabilities() } catch {
+            throw FHIRFailure(wrapping: error)
+        }
+        return .object(JSONObject(head.members + (rest.object?.members ?? [])))
     }
 
     /// FHIR R4 "RESTful API", capabilities. It is generated from the parameters and operations that the server uses.
     func capabilities(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         if request.query.contains(QueryItem(name: "mode", value: "terminology")) {
-            return FHIRAnswer(status: 200, body: terminologyCapabilities(request))
+            return FHIRAnswer(status: 200, body: try terminologyCapabilities(request))
         }
         // Clients ask for it before anything else, so it is served without a quorum, and even without the store.
         let stored = try? await db.withAuditedView(linearizable: false) {

@@ -23,9 +23,11 @@ struct Table: Sendable {
         didSet {
             offset = 0
             patients.trim()
+            codes.trim()
         }
     }
     var patients = TablePatients()
+    var codes = TableCodes()
     private(set) var writer: TableWriter
     /// The bytes of all lines that have been evaluated.
     private(set) var bytesRead = 0
@@ -44,6 +46,7 @@ struct Table: Sendable {
 
     var needsLines: Bool { offset >= lines.count }
     var unreadLines: Bytes { Bytes(lines.dropFirst(offset)) }
+    var lacksLookups: Bool { !patients.missing.isEmpty || !codes.missing.isEmpty }
     var isFull: Bool { writer.rowCount >= limit }
 
     /// Sets `now()`, so that every download of one export has the same rows.
@@ -63,17 +66,19 @@ struct Table: Sendable {
         }
     }
 
-    /// If `patients` then lacks any, the text and this state are to be discarded.
+    /// If it then `lacksLookups`, the text and this state are to be discarded.
     mutating func nextSlice() throws -> Bytes {
         var (text, steps): (Bytes, Int) = ([], 0)
         var (patients, used): (TablePatients, [TablePatients.Names]) = (self.patients, [])
-        defer { self.patients = patients }
-        let environment = ViewEnvironment(base: base, now: now, isValid: PrimitiveFormat.accepts) {
+        var codes: TableCodes = self.codes
+        defer { (self.patients, self.codes) = (patients, codes) }
+        var environment = ViewEnvironment(base: base, now: now, isValid: PrimitiveFormat.accepts) {
             reference, isPseudonym in
             let names: TablePatients.Names = patients.names(for: reference)
             used.append(names)
             return isPseudonym ? names.pseudonym : names.number
         }
+        environment.memberOf = { codes.isMember($0, of: $1) }
         while !needsLines, !isFull, text.count < Self.sliceBytes, steps < Self.sliceSteps {
             let end: Int = lineEnd
             let resource: JSONValue = try JSONParser.parse(lines[offset..<end])
@@ -103,7 +108,7 @@ struct Table: Sendable {
                 }
                 try writer.write(rows, limit: limit, into: &text)
                 steps += rows.steps
-            } catch _ where !patients.missing.isEmpty {
+            } catch _ where !patients.missing.isEmpty || !codes.missing.isEmpty {
                 // The lack may be the cause. The failure may also have used up a resource's budget.
                 steps += Self.sliceSteps / 100
             } catch let error as ViewError {

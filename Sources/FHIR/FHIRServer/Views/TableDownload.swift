@@ -103,11 +103,13 @@ actor TableDownload {
         var rest: UInt64 = 0
         if !table.needsLines, !table.isFull {
             var slice = try await Self.evaluate(table)
-            while case let missing = slice.table.patients.missing, !missing.isEmpty {
+            while slice.table.lacksLookups {
                 try Task.checkCancellation()
-                var patients: TablePatients = table.patients
-                try await patients.lookUp(missing, base: table.base, in: service)
-                table.patients = patients
+                var (patients, codes): (TablePatients, TableCodes) = (table.patients, table.codes)
+                try await patients.lookUp(
+                    slice.table.patients.missing, base: table.base, in: service)
+                try await codes.lookUp(slice.table.codes.missing, base: table.base, in: service)
+                (table.patients, table.codes) = (patients, codes)
                 slice = try await Self.evaluate(table)
             }
             // A column has a whole Attachment, so the slice is evaluated again.

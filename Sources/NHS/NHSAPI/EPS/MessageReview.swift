@@ -37,7 +37,7 @@ final class MessageReview {
         default:
             warnings = StoredMessage.warnings(
                 of: call.message, for: prescription, order: read.order, earlier: earlier,
-                zone: store.zone)
+                law: store.law)
         }
         checkPatient()
         try checkSignature()

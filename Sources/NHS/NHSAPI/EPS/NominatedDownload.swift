@@ -88,7 +88,7 @@ struct NominatedDownload {
         var next = stored.prescription
         let received = call.received(receipt, at: time, for: next.patient, read.identity, store)
         try next.apply(received)
-        try order.enforce(call.settings.refused, on: &next, zone: store.zone)
+        try order.enforce(call.settings.refused, on: &next, law: store.law)
         try store.requireSamePatient(in: order, for: next, read.patient, call.settings)
         return (next, received)
     }

@@ -52,7 +52,7 @@ extension PrescriptionsAPI {
         let warnings =
             doubts.map { $0.waived(if: call.confirmation != nil) }
             + new.warnings(
-                order: message.body.with("entry", items: entries), zone: store.zone)
+                order: message.body.with("entry", items: entries), law: store.law)
         try settings.enforce(onOrder: new, warnings)
         var response = try settings.prepare(message.body, at: now)
         response.body = store.warned(response.body, warnings)

@@ -74,9 +74,8 @@ extension PrescriptionsAPI {
         let (done, review): (Prescription?, MessageReview)
         do {
             if let order = read.order {
-                let zone = store.zone
-                try order.enforce(call.settings.refused, on: &next, zone: zone)
-                next = order.scheduling(next, zone: zone)
+                try order.enforce(call.settings.refused, on: &next, law: store.law)
+                next = order.scheduling(next, zone: store.zone)
             }
             done = try next.after(request: receipt.name, digest: receipt.digest)
             review = try await MessageReview(call, done ?? next, read, store)

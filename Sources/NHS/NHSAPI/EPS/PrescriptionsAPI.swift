@@ -120,7 +120,9 @@ final class PrescriptionsAPI: FHIRFacade {
             try request.requireMediaType(
                 ["application/fhir+json", "application/json"], .invalidValue)
             return { [self] store, bytes in
-                return try await perform(route.action, request, requestID, bytes, store).dated
+                return try await perform(
+                    route.action, request, requestID, bytes, store.withRelease()
+                ).dated
             }
         }
     }

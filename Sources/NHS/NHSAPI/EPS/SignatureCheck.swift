@@ -156,7 +156,7 @@ extension EPSSettings {
         if store.mismatch(in: order, of: prescription, patient, self) != nil {
             return .patientMismatch
         }
-        return order.breaksLimit(among: refused, prescription, at: now, zone: store.zone)
+        return order.breaksLimit(among: refused, prescription, at: now, law: store.law)
             ? .legalLimit : nil
     }
 

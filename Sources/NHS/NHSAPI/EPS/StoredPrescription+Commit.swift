@@ -4,6 +4,7 @@ import FHIRServer
 import JSON
 import NHSRecords
 import NHSStore
+import SNOMED
 
 extension StoredPrescription {
     /// Applies `changes(storing:after:replacing:)` in one log entry.
@@ -31,6 +32,20 @@ extension PrescriptionRead {
 extension ResourceStore {
     var milliseconds: Int64 { Int64(now / 1_000) }
 
+    var law: SupplyLaw {
+        guard case .success(let found) = release else {
+            return SupplyLaw(zone: zone) { _ in .unreadable }
+        }
+        guard let found, found.dmd != nil else { return SupplyLaw(zone: zone, listing: nil) }
+        return SupplyLaw(zone: zone) { code in
+            switch found.controlledDrugCategory(of: code) {
+            case .notInDMD: .absent
+            case .notControlled: .schedule(nil)
+            case .schedule(let number, _): .schedule(number)
+            }
+        }
+    }
+
     /// The order as the calling pharmacy gets it.
     func released(
         _ order: StoredMessage, of prescription: Prescription, _ patient: ResolvedPatient,
@@ -39,7 +54,7 @@ extension ResourceStore {
         let released = disclose(
             order.resource, about: patient, as: PrescriptionResponses.orderProfile
         ) { PrescriptionResponses.released($0.json, of: prescription) }
-        var warnings: [EPSWarning] = order.warnings(for: prescription, zone: zone)
+        var warnings: [EPSWarning] = order.warnings(for: prescription, law: law)
         if let warning = patientWarning(ofOrder: order.resource, of: prescription, patient) {
             warnings.insert(warning, at: 0)
         }

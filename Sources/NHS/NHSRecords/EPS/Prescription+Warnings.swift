@@ -6,18 +6,26 @@ import JSON
 extension Prescription {
     /// After the order's date, for Schedules 1 to 4.
     private static let controlledDays = 28
-    private static let controlledDrug: String = EPSTerms.url("DM-ControlledDrug")
 
     private var lastStep: Step { steps[steps.count - 1] }
 
     /// Of an order or a release.
-    package func warnings(order: JSONValue, zone: LocalZone) -> [EPSWarning] {
+    package func warnings(order: JSONValue, law: SupplyLaw) -> [EPSWarning] {
         let step = lastStep
         // An item that `enforce` has withheld still needs its reason.
         let concerned = items.indices.filter {
             step.items[$0].isOpen || step.items[$0] == .expired && step.issue <= items[$0].issues
         }
-        let found = lapses(of: concerned, on: zone.day(at: step.time), order, zone)
+        var found = lapses(of: concerned, on: law.zone.day(at: step.time), order, law)
+        let requests: [JSONValue] = law.hasDictionary ? requests(in: order) : []
+        for (item, request) in requests.enumerated() where concerned.contains(item) {
+            guard let doubt = law.doubt(about: request, in: order) else { continue }
+            found.append(
+                EPSWarning(
+                    nil,
+                    "The item \(items[item].id) was not checked as a controlled drug, because \(doubt)"
+                ))
+        }
         return isFreed ? found + doubts(about: step.issue, isSupplying: true) : found
     }
 
@@ -27,20 +35,20 @@ extension Prescription {
     ///   - order: needed for a release or a notification.
     ///   - earlier: the messages of `partialSupplies`.
     package func warnings(
-        of message: PrescriptionMessage, order: JSONValue?, earlier: [JSONValue], zone: LocalZone
+        of message: PrescriptionMessage, order: JSONValue?, earlier: [JSONValue], law: SupplyLaw
     ) -> [EPSWarning] {
-        if case .release = message.content { return warnings(order: order ?? .null, zone: zone) }
+        if case .release = message.content { return warnings(order: order ?? .null, law: law) }
         // No rule may refuse it, or the supply would stay unknown.
-        let own = lastStep.kind == .late ? [] : ownWarnings(of: message, order, earlier, zone)
+        let own = lastStep.kind == .late ? [] : ownWarnings(of: message, order, earlier, law)
         return isFreed ? own + doubts(about: lastStep.issue, isSupplying: false) : own
     }
 
     private func ownWarnings(
         of message: PrescriptionMessage, _ order: JSONValue?, _ earlier: [JSONValue],
-        _ zone: LocalZone
+        _ law: SupplyLaw
     ) -> [EPSWarning] {
         switch message.content {
-        case .order: return warnings(order: message.body, zone: zone)
+        case .order: return warnings(order: message.body, law: law)
         case .free: return warningsOfFreeing
         case .dispense(let report, _):
             if report.event == .dispenseAll, lastStep.status == .notDispensed {
@@ -48,7 +56,7 @@ extension Prescription {
                     EPSWarning(nil, "No item has been dispensed, so the status is 0007, not 0006")
                 ]
             }
-            return warnings(ofSupply: message.body, earlier, order ?? .null, zone)
+            return warnings(ofSupply: message.body, earlier, order ?? .null, law)
         case .cancel: return warnings(ofCancellationBy: message.organisation)
         case .release, .giveBack: return []
         case .withdraw:
@@ -57,12 +65,12 @@ extension Prescription {
                     EPSWarning(nil, "The prescriber has asked to cancel the item \(items[$0].id)")
                 }
         case .claim(let claim):
-            guard claim.replaces != nil, let created = zone.day(of: message.body["created"])
+            guard claim.replaces != nil, let created = law.zone.day(of: message.body["created"])
             else { return [] }
             let fifth: Int = created - Calendar.date(daysSinceEpoch: created).day + 5
             let last = Self.months(1, afterDay: fifth)
             let text = "The period for amending this claim ended on \(Self.text(ofDay: last))"
-            return zone.day(at: lastStep.time) > last ? [EPSWarning(.claimPeriod, text)] : []
+            return law.zone.day(at: lastStep.time) > last ? [EPSWarning(.claimPeriod, text)] : []
         }
     }
 
@@ -74,12 +82,12 @@ extension Prescription {
 
     /// Applies `eps-refuse` to a release. Each item has its own validity, so the others are still released. A pharmacy
     /// can always download again what it holds.
-    package mutating func enforce(_ refused: Set<String>, order: JSONValue, zone: LocalZone)
+    package mutating func enforce(_ refused: Set<String>, order: JSONValue, law: SupplyLaw)
         throws(ServiceError)
     {
         guard lastStep.kind == .release, !refused.isEmpty else { return }
         var next = self
-        for warning in warnings(order: order, zone: zone) {
+        for warning in warnings(order: order, law: law) {
             guard let refusal = warning.refusal(under: refused) else { continue }
             next.withhold(warning.item.map { [$0] } ?? Array(items.indices))
             guard next.lastStep.items.contains(where: \.isOpen) else { throw refusal }
@@ -92,7 +100,7 @@ extension Prescription {
 
     /// Whether `enforce` would withhold an item from a release at this time.
     package func breaksLimit(
-        among refused: Set<String>, order: JSONValue, at now: Int64, zone: LocalZone
+        among refused: Set<String>, order: JSONValue, at now: Int64, law: SupplyLaw
     ) -> Bool {
         let issue: Issue = currentIssue(at: now)
         var next = self
@@ -101,7 +109,8 @@ extension Prescription {
                 kind: .release, issue: issue.number, status: issue.status, items: issue.items,
                 organisation: "", time: now))
         return next.lapses(
-            of: items.indices.filter { issue.items[$0].isOpen }, on: zone.day(at: now), order, zone
+            of: items.indices.filter { issue.items[$0].isOpen }, on: law.zone.day(at: now), order,
+            law
         ).contains { $0.refusal(under: refused) != nil }
     }
 
@@ -122,23 +131,23 @@ extension Prescription {
     }
 
     /// The legal limits that a supply of some items on one day would break.
-    private func lapses(of concerned: [Int], on day: Int, _ order: JSONValue, _ zone: LocalZone)
+    private func lapses(of concerned: [Int], on day: Int, _ order: JSONValue, _ law: SupplyLaw)
         -> [EPSWarning]
     {
         let (requests, issue) = (requests(in: order), lastStep.issue)
-        let dated: Int = date(of: order, requests: requests, zone)
+        let dated: Int = date(of: order, requests: requests, law.zone)
         var origin: String { "The prescription is dated \(Self.text(ofDay: dated))" }
         var found: [EPSWarning] = []
         var last: Int = Self.months(issue > 1 ? 12 : 6, afterDay: dated) - 1
         // The response to an order has its own warning of a stated end.
-        if lastStep.kind != .order { last = min(last, zone.day(at: validity.upperBound - 1)) }
+        if lastStep.kind != .order { last = min(last, law.zone.day(at: validity.upperBound - 1)) }
         if day > last {
             found.append(
                 EPSWarning(
                     .expired, "\(origin), and was valid only until \(Self.text(ofDay: last))"))
         }
         for item in concerned {
-            guard let schedule = Self.drugSchedule(of: requests[item]), schedule < 5 else {
+            guard let schedule = law.schedule(of: requests[item], in: order), schedule < 5 else {
                 continue
             }
             let drug = "item \(items[item].id) is a controlled drug"
@@ -158,18 +167,18 @@ extension Prescription {
 
     private func warnings(
         ofSupply notification: JSONValue, _ earlier: [JSONValue], _ order: JSONValue,
-        _ zone: LocalZone
+        _ law: SupplyLaw
     ) -> [EPSWarning] {
         let before = notifications(of: lastStep.issue).dropLast().last
-        let today = zone.day(at: lastStep.time)
+        let today = law.zone.day(at: lastStep.time)
         var found: [EPSWarning] = []
         for (item, request) in requests(in: order).enumerated() {
             var supplies = supplies(of: item, in: notification)
-            let days: [Int] = supplies.map { zone.day(of: $0["whenHandedOver"]) ?? today }
+            let days: [Int] = supplies.map { law.zone.day(of: $0["whenHandedOver"]) ?? today }
             guard let handedOver = days.max() else { continue }
             // A notification restates the items that an earlier one has finished.
             if before?.items[item].isOpen != false {
-                found += lapses(of: item, handedOver: handedOver, order, zone)
+                found += lapses(of: item, handedOver: handedOver, order, law)
                     .filter { [found] in !found.contains($0) }
                 supplies += earlier.flatMap { self.supplies(of: item, in: $0) }
             }
@@ -181,13 +190,13 @@ extension Prescription {
     }
 
     /// A late report of a timely supply is lawful, and looks like a back-dated one. It gets a warning that never refuses.
-    private func lapses(of item: Int, handedOver: Int, _ order: JSONValue, _ zone: LocalZone)
+    private func lapses(of item: Int, handedOver: Int, _ order: JSONValue, _ law: SupplyLaw)
         -> [EPSWarning]
     {
-        let today = zone.day(at: lastStep.time)
-        let now = lapses(of: [item], on: today, order, zone)
-        guard handedOver < today, handedOver >= date(of: order, zone) else { return now }
-        let then = lapses(of: [item], on: handedOver, order, zone)
+        let today = law.zone.day(at: lastStep.time)
+        let now = lapses(of: [item], on: today, order, law)
+        guard handedOver < today, handedOver >= date(of: order, law.zone) else { return now }
+        let then = lapses(of: [item], on: handedOver, order, law)
         guard then.isEmpty, let lapse = now.last else { return then }
         let text =
             "\(lapse.text). The notification is later, so the supply was in time only if whenHandedOver, \(Self.text(ofDay: handedOver)), is right"
@@ -234,14 +243,6 @@ extension Prescription {
         let text =
             "The cancellation is from \(sender), but another organisation ordered the prescription. Contact that prescriber"
         return [EPSWarning(.foreignCancellation, text)]
-    }
-
-    /// From a code such as `CD2` or `CD4-1`. Without one it is taken as 3, since only Schedules 2 and 3 need the
-    /// extension's other part, the quantity in words.
-    private static func drugSchedule(of request: JSONValue) -> Int? {
-        guard let part = request.part(controlledDrug) else { return nil }
-        let code: String = part.part("schedule")?["valueCoding"]?["code"]?.string ?? ""
-        return code.compactMap(\.wholeNumberValue).first ?? 3
     }
 
     private static func text(ofDay number: Int) -> Substring {

@@ -25,25 +25,25 @@ package struct StoredMessage: Sendable {
 extension StoredMessage {
     /// Applies the rules that `eps-refuse` names to a prescription's last step.
     package func enforce(
-        _ refused: Set<String>, on prescription: inout Prescription, zone: LocalZone
+        _ refused: Set<String>, on prescription: inout Prescription, law: SupplyLaw
     )
         throws(ServiceError)
     {
-        try prescription.enforce(refused, order: content, zone: zone)
+        try prescription.enforce(refused, order: content, law: law)
     }
 
     package func breaksLimit(
-        among refused: Set<String>, _ prescription: Prescription, at now: Int64, zone: LocalZone
+        among refused: Set<String>, _ prescription: Prescription, at now: Int64, law: SupplyLaw
     ) -> Bool {
-        prescription.breaksLimit(among: refused, order: content, at: now, zone: zone)
+        prescription.breaksLimit(among: refused, order: content, at: now, law: law)
     }
 
     package func scheduling(_ prescription: Prescription, zone: LocalZone) -> Prescription {
         prescription.scheduled(by: content, zone: zone)
     }
 
-    package func warnings(for prescription: Prescription, zone: LocalZone) -> [EPSWarning] {
-        prescription.warnings(order: content, zone: zone)
+    package func warnings(for prescription: Prescription, law: SupplyLaw) -> [EPSWarning] {
+        prescription.warnings(order: content, law: law)
     }
 
     package func warning(for prescription: Prescription, in window: RecoveryWindow) -> String? {
@@ -57,9 +57,9 @@ extension StoredMessage {
     /// - Parameter earlier: the notifications of partial supplies.
     package static func warnings(
         of message: PrescriptionMessage, for prescription: Prescription, order: StoredMessage?,
-        earlier: [StoredMessage], zone: LocalZone
+        earlier: [StoredMessage], law: SupplyLaw
     ) -> [EPSWarning] {
         prescription.warnings(
-            of: message, order: order?.content, earlier: earlier.map(\.content), zone: zone)
+            of: message, order: order?.content, earlier: earlier.map(\.content), law: law)
     }
 }

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import Primitives
@@ -27,7 +28,7 @@ struct SearchCall: PagedCall {
         var unknown: [QueryItem] = []
         var total = 0
         var guards: [DerivedGuard] = []
-        /// For the audit log: the patients that chains have selected.
+        /// For the audit log: the patients that chains have selected, and those of the resources in `doubts`.
         var chained: [String] = []
         /// With `namesCounted`: the patients of the counted matches; nil if they are many.
         var counted: [String]?
@@ -36,6 +37,8 @@ struct SearchCall: PagedCall {
         var hasWithheld = false
         var metHolds = false
         var hasPassedDamage = false
+        /// Notices of codes that could not be judged.
+        var doubts: [String] = []
         /// That of the view. Only a plain base needs it, so it is not sent.
         var revision = Revision.none
 
@@ -57,6 +60,7 @@ struct SearchCall: PagedCall {
             counted = counted.flatMap { own in other.counted.map { own + $0 } }
             metHolds = metHolds || other.metHolds
             hasPassedDamage = hasPassedDamage || other.hasPassedDamage
+            doubts += other.doubts.filter { [doubts] in !doubts.contains($0) }
         }
     }
 
@@ -111,6 +115,7 @@ struct SearchCall: PagedCall {
             reply.hasWithheld = view.holdReads.map { $0.hasWithheld || mode == .condition } == true
             reply.metHolds = view.hasMetMarks || view.hasMetInvalidated
             reply.hasPassedDamage = isLevelSix && view.flaws?.hasPassedDamage == true
+            if !isLevelSix { reply.doubts = [] }
             return reply
         }
         if findsPartitions, mode == .own, !reply.partitions.isEmpty,
@@ -136,6 +141,13 @@ struct SearchCall: PagedCall {
         } else {
             view.flaws?.warnInsteadOfFailing()
             reply.unknown = items
+            if searcher.db.access.grant.patient == nil, case .resources(let scope) = target,
+                scope.compartment == nil
+            {
+                (view.terminology as? ViewRelease)?.listsCodes = !items.contains {
+                    $0.name == "_id" || WithheldProbe.patientNames.contains($0.name)
+                }
+            }
             search = try searcher.parseSearch(target, &reply.unknown, view)
             reply.types = search.types
         }
@@ -155,6 +167,7 @@ struct SearchCall: PagedCall {
         _ search: Search, in view: SearchView, by searcher: Searcher, into reply: inout Reply
     ) throws -> PatientClues? {
         if count > 0 { reply.page = try page(of: search, in: view.partitions?.own) }
+        if cursor == .offset(0) { try noteDoubts(of: search, in: view, into: &reply) }
         guard total != .none else { return nil }
         let hasAll: Bool = count > 0 && cursor == .offset(0) && reply.page.next == nil
         reply.total =
@@ -165,6 +178,24 @@ struct SearchCall: PagedCall {
         let isShown: Bool = view.traits.isAllLocal && (hasAll || reply.total == 0)
         return try namesCounted && !isShown
             ? searcher.countedPatients(reply.total, by: search) : nil
+    }
+
+    private func noteDoubts(of search: Search, in view: SearchView, into reply: inout Reply) throws
+    {
+        let doubts: Search.Doubts = try search.doubts(
+            hasSeenAll: count > 0 && reply.page.next == nil)
+        if mode == .condition, !doubts.notices.isEmpty {
+            // The caller need not be allowed to read the resources, so they are not named.
+            throw FHIRFailure(
+                .unmetCondition, .processing,
+                "Nothing was done, because the criteria depend on a code that cannot be judged. A search with them names it"
+            )
+        }
+        reply.doubts = doubts.notices + (search.caveatOnNestedCodes.map { [$0] } ?? [])
+        guard !doubts.resources.isEmpty else { return }
+        var clues = PatientClues()
+        for resource in doubts.resources { clues.add(resource.tree, key: resource.record.key) }
+        reply.chained += try view.patientRecords.patients(from: clues).ids
     }
 
     /// - Parameter partition: nil if the page will not be merged.
@@ -225,8 +256,9 @@ extension SearchCall {
 extension SearchCall.Reply {
     func write(to wire: inout ByteWriter) {
         wire.put(page, snapshot, partitions, types, unknown, total, guards, chained, counted, plan)
-        if hasWithheld || metHolds || hasPassedDamage { wire.put(hasWithheld, metHolds) }
-        if hasPassedDamage { wire.put(true) }
+        let isLevelSix: Bool = hasPassedDamage || !doubts.isEmpty
+        if hasWithheld || metHolds || isLevelSix { wire.put(hasWithheld, metHolds) }
+        if isLevelSix { wire.put(hasPassedDamage, doubts) }
     }
 
     init(from wire: inout ByteReader) throws {
@@ -237,6 +269,7 @@ extension SearchCall.Reply {
             plan: try wire.take(), hasWithheld: try wire.remaining > 0 && Bool(from: &wire),
             metHolds: try wire.remaining > 0 && Bool(from: &wire),
             hasPassedDamage: try wire.remaining > 0 && Bool(from: &wire))
+        if wire.remaining > 0 { doubts = try wire.take() }
     }
 }
 
