@@ -16,7 +16,8 @@ ROOT = Path(__file__).resolve().parent.parent
 SUITES = {"national": "national", "size": "size", "head-to-head": "head_to_head", "security": "security", "fhir": "fhir",
           "recovery": "recovery", "backups": "backups", "fail-over": "fail_over", "overload": "overload",
           "records": "records", "catch-up": "catch_up", "scale": "scale", "partitions": "partitions", "micro": "micro",
-          "groups": "groups", "transactions": "transactions", "timing": "timing", "documents": "documents"}
+          "groups": "groups", "transactions": "transactions", "timing": "timing", "documents": "documents",
+          "terminology": "terminology"}
 SERVERS = ["etcd", "spined"]
 # What `--check` can print, in its order. `etcd` stands for the download of release 3.5.
 PRODUCTS = ("spined", "spinectl", "loadgenerator", "microbench", "etcd")
@@ -24,7 +25,8 @@ PRODUCTS = ("spined", "spinectl", "loadgenerator", "microbench", "etcd")
 UNUSED = {"national": "loadgenerator etcd", "size": "loadgenerator etcd", "head-to-head": "spinectl", "fhir": "etcd",
           "backups": "etcd", "fail-over": "spinectl", "overload": "spinectl", "records": "spinectl etcd", "catch-up": "etcd",
           "scale": "etcd", "partitions": "loadgenerator etcd", "groups": "loadgenerator etcd",
-          "transactions": "loadgenerator etcd", "timing": "etcd", "documents": "loadgenerator etcd"}
+          "transactions": "loadgenerator etcd", "timing": "etcd", "documents": "loadgenerator etcd",
+          "terminology": "loadgenerator etcd"}
 
 
 def servers(text):

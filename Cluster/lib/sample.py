@@ -7,15 +7,16 @@ import uuid
 from itertools import islice
 from pathlib import Path
 
-from . import demographics, pointers, prescriptions, sample_exceptions, services, summaries
+from . import demographics, pointers, prescriptions, sample_exceptions, services, summaries, terminology
 from .cluster import ClusterError, LocalCluster
 from .prescriptions import CLAIM, DISPENSE, FREE, JSON, PRESCRIBE, RELEASE, TRACKER, Prescription
 from .secured import SecuredCluster
+from .spinectl import Spinectl
 
 PDS = "/personal-demographics/FHIR/R4"
 NRL = "/record-locator/{}/FHIR/R4/DocumentReference"
 PRACTICE, PHARMACY, TRUST = "Y99999", "FA123", pointers.OURS
-SCOPES = {"fhir": "system/Patient.cru", "pds": "spine/pds.worker", "producer": f"spine/nrl.producer:{TRUST}",
+SCOPES = {"fhir": "system/Patient.cru", "allergies": "system/AllergyIntolerance.s", "pds": "spine/pds.worker", "producer": f"spine/nrl.producer:{TRUST}",
           "consumer": f"spine/nrl.consumer:{TRUST}", "prescriber": f"spine/eps.prescriber:{PRACTICE}",
           "dispenser": f"spine/eps.dispenser:{PHARMACY}", "tracker": "spine/eps.tracker",
           "uploader": "spine/scr.writer", "reader": "spine/scr.reader"}
@@ -82,6 +83,7 @@ class Sample:
                 client.ok("POST", summaries.UPLOAD, summaries.upload(number, summary_id=summary_id(number)))
         exceptions().load(client, sign)
         self.folder.mkdir(exist_ok=True)
+        self._add_terminology(client)
         ready, held = prescription(0), exceptions().of_kind["held-by-closed-pharmacy"]
         for name, body in (("release", ready.release(PHARMACY)), ("dispense", ready.dispense(PHARMACY)),
                            ("claim", ready.claim(PHARMACY)), ("free", held.free(sample_exceptions.CLOSED_PHARMACY))):
@@ -112,6 +114,8 @@ class Sample:
             ("Read a patient in PDS", self._curl("pds", f"{PDS}/Patient/{number}")),
             ("Find her by a misspelt name",
              self._curl("pds", f"{PDS}/Patient?family=Okafur&given=Ada&birthdate=eq{PEOPLE[0][3]}&_fuzzy-match=true")),
+            ("Find her allergies to any penicillin, in an invented release of SNOMED CT",
+             self._curl("allergies", f"/fhir/AllergyIntolerance?patient={number}&code:below={terminology.SNOMED_SYSTEM}%7C{terminology.PENICILLIN}")),
             ("Find her record pointers", self._curl("consumer", f"{NRL.format('consumer')}?{subject}", *organisation)),
             ("Read her Summary Care Record", self._curl("reader", summaries.read_path(number, summary_id(number)))),
             ("List her prescriptions", self._curl("tracker", f"{TRACKER}?nhsNumber={number}")),
@@ -122,6 +126,19 @@ class Sample:
             *attention,
             ("Get an OpenAPI description; each API has one", self._curl(None, f"{PDS}/openapi.json")),
         ]
+
+    def _add_terminology(self, client: services.Client) -> None:
+        cluster, tls = self.cluster, self.cluster.certificates
+        words: list[object] = ["terminology", "import", terminology.write_sample(self.folder / "release")]
+        if isinstance(cluster, SecuredCluster):
+            cluster.ctl("root").ok(*words, *cluster.connection)
+        else:
+            words += ["--cacert", tls / "ca.pem", "--cert", tls / "client.pem", "--key", tls / "client-key.pem"] if cluster.secure else []
+            Spinectl(Path(cluster.server).parent).ok(*words, "--endpoints", ",".join(node.client for node in cluster.nodes))
+        client.ok("PUT", "/fhir/AllergyIntolerance/ada-amoxicillin", {
+            "resourceType": "AllergyIntolerance", "id": "ada-amoxicillin", "patient": {"reference": f"Patient/{NUMBERS[0]}"},
+            "clinicalStatus": prescriptions.concept("http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical", "active"),
+            "code": prescriptions.concept(terminology.SNOMED_SYSTEM, terminology.AMOXICILLIN, "Amoxicillin")})
 
     def _client(self) -> services.Client:
         cluster, tls, token = self.cluster, None, None
