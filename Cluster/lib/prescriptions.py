@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from .terminology import MEDICINES
+
 JSON = dict[str, Any]
 
 PRESCRIBE = "/fhir-prescribing/FHIR/R4/$process-message"
@@ -22,8 +24,6 @@ NHS = "https://fhir.nhs.uk/"
 EXTENSION = NHS + "StructureDefinition/Extension-"
 UUID = "https://tools.ietf.org/html/rfc4122"
 SNOMED = "http://snomed.info/sct"
-MEDICINES = (("39732311000001104", "Amoxicillin 250mg capsules"), ("322237000", "Paracetamol 500mg soluble tablets"),
-             ("324252006", "Azithromycin 250mg capsules"), ("317971007", "Furosemide 20mg tablets"))
 # The codes of medicationdispense-type.
 DISPENSED, NOT_DISPENSED, PARTIAL, OWING = "0001", "0002", "0003", "0004"
 
