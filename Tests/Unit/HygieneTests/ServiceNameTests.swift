@@ -114,10 +114,11 @@ import Testing
             return forms.contains(where: text.hasBytes)
         }
         let stems: [String] = ["pharmac", "prescri", "dispens", "nominat", "uncollected"]
-        // HL7's names of resources and search parameters, and a word of arithmetic.
+        // HL7's names of resources and search parameters, a word of arithmetic, and a dialect of ECL.
         let others: [String] = [
             "MedicationDispense", "VisionPrescription", "MedicinalProductPharmaceutical",
             #""prescriber""#, #""prescription""#, #""intended-dispenser""#, "enominator",
+            "nhs-pharmacy",
         ]
         return stems.filter { stem in
             has(stem, text) && has(stem, others.reduce(text) { $0.replacing($1, with: "") })
