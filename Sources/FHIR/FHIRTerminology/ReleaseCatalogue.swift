@@ -1,4 +1,5 @@
 import JSON
+import SNOMED
 
 /// The record that lists a cluster's terminology releases, and names the one in use (docs/formats/terminology-release.md).
 package struct ReleaseCatalogue: Equatable, Sendable {
@@ -9,10 +10,8 @@ package struct ReleaseCatalogue: Equatable, Sendable {
         /// The editions' versions.
         package let snomed: String?
         package let dmd: String?
-
-        package init(sha256: String, bytes: Int, snomed: String?, dmd: String?) {
-            (self.sha256, self.bytes, self.snomed, self.dmd) = (sha256, bytes, snomed, dmd)
-        }
+        /// Of SNOMED CT's concepts, its reference sets' members, and dm+d's concepts.
+        let counts: [Int]
 
         package var id: String { String(sha256.prefix(12)) }
 
@@ -25,12 +24,19 @@ package struct ReleaseCatalogue: Equatable, Sendable {
 
         /// What users would lose if this release replaced another.
         package func losses(replacing old: Entry) -> [String] {
-            [("SNOMED CT", snomed, old.snomed), ("dm+d", dmd, old.dmd)].compactMap {
-                name, new, old in
-                guard let old, Canonical.isVersion(new, before: old) else { return nil }
-                return new.map { "its \(name) is \($0), which comes before \(old)" }
-                    ?? "it has no \(name)"
-            }
+            let versions: [String] = [("SNOMED CT", snomed, old.snomed), ("dm+d", dmd, old.dmd)]
+                .compactMap { name, new, old in
+                    guard let old, Canonical.isVersion(new, before: old) else { return nil }
+                    return new.map { "its \(name) is \($0), which comes before \(old)" }
+                        ?? "it has no \(name)"
+                }
+            guard versions.isEmpty else { return versions }
+            // A snapshot keeps its retired rows, so far fewer mean that a package or a file is missing.
+            return zip(
+                ["concepts of SNOMED CT", "members of reference sets", "concepts of dm+d"],
+                zip(counts, old.counts)
+            )
+            .filter { $1.0 < $1.1 - $1.1 / 100 }.map { "it has \($1.0) \($0) in place of \($1.1)" }
         }
     }
 
@@ -67,12 +73,15 @@ package struct ReleaseCatalogue: Equatable, Sendable {
             guard let sha256 = entry["sha256"]?.string, sha256.utf8.count == 64,
                 sha256.utf8.allSatisfy("0123456789abcdef".utf8.contains),
                 case .number(let text)? = entry["bytes"], let size = Int(text),
-                (1...Self.releaseBytesMax).contains(size)
+                (1...Self.releaseBytesMax).contains(size), let counts = entry["counts"]?.array
             else { throw damaged }
             releases.append(
                 Entry(
                     sha256: sha256, bytes: size, snomed: entry["snomed"]?.string,
-                    dmd: entry["dmd"]?.string))
+                    dmd: entry["dmd"]?.string,
+                    counts: counts.map {
+                        if case .number(let text) = $0 { Int(UInt32(text) ?? 0) } else { 0 }
+                    }))
         }
         (current, previous, next) = (
             json["current"]?.string, json["previous"]?.string, json["next"]?.string
@@ -100,8 +109,19 @@ package struct ReleaseCatalogue: Equatable, Sendable {
                     ("sha256", release.sha256), ("snomed", release.snomed), ("dmd", release.dmd),
                 ])
                 entry["bytes"] = .number(String(release.bytes))
+                entry["counts"] = .array(release.counts.map { .number(String($0)) })
                 return .object(entry)
             })
         return JSONValue.object(json).serialized()
+    }
+}
+
+extension ReleaseCatalogue.Entry {
+    package init(_ release: Release, sha256: String) {
+        let members: Int = (release.snomed?.referenceSets ?? []).reduce(0) { $0 + $1.members.count }
+        self.init(
+            sha256: sha256, bytes: release.byteCount, snomed: release.snomed?.version,
+            dmd: release.dmd?.version,
+            counts: [release.snomed?.conceptCount ?? 0, members, release.dmd?.conceptCount ?? 0])
     }
 }

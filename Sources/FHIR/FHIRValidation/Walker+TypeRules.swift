@@ -77,7 +77,8 @@ extension Walker {
 
     private mutating func checkCode(_ object: JSONObject) {
         requireAbsolute("system", in: object, isTolerated: true)
-        guard object["system"]?.string == "http://snomed.info/sct",
+        guard let system = object["system"]?.string,
+            system == "http://snomed.info/sct" || system == "https://dmd.nhs.uk",
             let code = object["code"]?.string,
             code.utf8.first?.isDigit == true, let next = code.utf8.first(where: { !$0.isDigit }),
             ".,Ee".utf8.contains(next)

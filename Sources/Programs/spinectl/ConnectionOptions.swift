@@ -20,7 +20,8 @@ struct ConnectionOptions: ParsableArguments, Sendable {
     @Option(
         name: .customLong("keyspace"),
         help: ArgumentHelp(
-            "The keyspace to use. (default: the context's, or default)", valueName: "keyspace"))
+            "The keyspace to use. (default: the context's, or default; in a backup's verbs, all)",
+            valueName: "keyspace"))
     var namedKeyspace: String?
     @Option(help: "Timeout of a call in seconds, across all endpoints.")
     var timeout = 10.0

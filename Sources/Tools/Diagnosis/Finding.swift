@@ -12,7 +12,7 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
 package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case install, upgrades, rotate, alerts, backup, space, clocks, stalls, zones, integrity
     case membership, recovery, tls, audit, keyspaces, encryption, signatures, ods, overload
-    case health, mirror, standby, terminology
+    case health, mirror, standby, terminology, security
     case replaceNode = "replace-node"
     case loseZone = "lose-zone"
     case loseQuorum = "lose-quorum"
@@ -21,6 +21,7 @@ package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case documents = "document-care"
 
     package var path: String {
+        if self == .security { return "docs/security.md" }
         let isReference: Bool = [.ods, .exceptions, .patientRecord].contains(self)
         return "docs/\(isReference ? "reference" : "operations")/\(rawValue).md"
     }

@@ -53,7 +53,7 @@ extension Examination {
                 open.isEmpty
                     ? "authentication is off, so any program on a member's host, or with a client certificate, may read and change every record"
                     : "authentication is off, so any client may read and change every record through \(Words.list(open))",
-                action: "Add the user root, then run `spinectl auth enable`.", .install)
+                action: "Add the user root, then run `spinectl auth enable`.", .security)
         } else if !insecure.isEmpty {
             report(
                 .warning, nil,

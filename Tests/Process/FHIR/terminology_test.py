@@ -56,16 +56,17 @@ def server(loaded, request):
     return server
 
 
-def record(server, name, code, patient="ada", **more):
+def record(server, name, coded, patient="ada", **more):
     status = {"coding": [{"system": "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical", "code": "active"}]}
     expect(201, server.put(f"AllergyIntolerance/{name}", {
         "resourceType": "AllergyIntolerance", "id": name, "patient": {"reference": f"Patient/{patient}"}, "clinicalStatus": status,
-        "code": {"coding": [{"system": SCT, "code": code}]}, **more}))
+        "code": {"coding": [{"system": SCT, "code": coded}]}, **more}))
 
 
 def search(server, query):
     """The matches, and the resources that the notices name."""
     resources = [each["resource"] for each in expect(200, server.get(f"AllergyIntolerance?{query}")).get("entry", [])]
+    assert sum("issue" in each for each in resources) <= 1
     notices = [issue["diagnostics"] for each in resources for issue in each.get("issue", [])]
     return ({each["id"] for each in resources if "issue" not in each},
             {text.split(",")[0].removeprefix("Check AllergyIntolerance/") for text in notices})
@@ -91,10 +92,13 @@ def test_the_other_forms_of_a_search(server):
     assert search(server, f"patient=ada&code:not-in={quote(PENICILLINS)}") == ({"peanut", "orphan", "new"}, {"orphan", "new"})
     assert search(server, f"patient=ada&code:above={SCT}|{t.AMOXICILLIN}")[0] == {"amoxicillin", "retired"}
     assert search(server, f"patient=ada&_count=0&code:below={SCT}|{t.PENICILLIN}")[1] == {"orphan", "new"}
+    assert f"'{t.NEW_PENICILLIN}' cannot be judged" in server.get(f"AllergyIntolerance?_id=new&code:below={SCT}|{t.PENICILLIN}").body.decode()
     chained = expect(200, server.get(f"Patient?_has:AllergyIntolerance:patient:code:below={SCT}|{t.PENICILLIN}"))
     assert [each["resource"].get("id") for each in chained["entry"] if each["search"]["mode"] == "match"] == ["ada"]
     assert "is not listed" in json.dumps(chained)
     assert t.NEW_PENICILLIN in json.dumps(expect(400, server.get(f"AllergyIntolerance?code:below={SCT}|{t.NEW_PENICILLIN}")))
+    with pytest.raises(AssertionError, match="spreadsheet"):
+        record(server, "rounded", None, code={"coding": [{"system": t.DMD_SYSTEM, "code": "3.88473E+16"}]})
     with check("a condition does not act on a code that it cannot judge"):
         expect(412, server.request("DELETE", f"AllergyIntolerance?_id=new&code:not-in={quote(PENICILLINS)}"))
         expect(200, server.get("AllergyIntolerance/new"))
@@ -204,6 +208,8 @@ def test_all_members_switch_together(clusters, releases):
 
     with check("an import that loses something is not switched to"):
         cluster.refuses("terminology", "import", releases[1] / "snomed", saying="it has no dm+d")
+        partial = shutil.copytree(releases[1], clusters.folder / "partial", ignore=shutil.ignore_patterns("*_Refset_Simple*"))
+        cluster.refuses("terminology", "import", partial, saying="members of reference sets in place of")
         cluster.refuses("terminology", "import", releases[0], saying="comes before")
         cluster.refuses("terminology", "import", releases[0] / "missing", saying="nothing was stored")
         cluster.refuses("terminology", "switch", "abc", saying="there is no release")
@@ -233,6 +239,8 @@ def test_a_release_is_in_backups_on_the_standby_and_is_reverted(clusters, releas
     primary = pair.primary
     primary.ok("terminology", "import", releases[1])
     pair.follow()
+    eventually("the standby's file", lambda: any(pair.standby.nodes[0].data.glob("terminology/*")))
+    eventually("its health", lambda: "terminology" not in pair.standby.run("doctor").stdout)
     clean = moment()
     primary.ok("del", "$", "--prefix", "--keyspace", "terminology")
     server, damaged = fhir.Server(primary.nodes[0].fhir), moment()

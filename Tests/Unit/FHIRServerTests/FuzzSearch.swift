@@ -57,11 +57,22 @@ enum SearchFuzzer {
         return total
     }
 
+    private final class OneCode: ViewTerminology {
+        func judge(_ question: CodeJudge.Question, in view: SearchView) -> CodeJudge {
+            // Both forms of filter must agree with a search without the index.
+            var isListed = false
+            if case .valueSet = question { isListed = true }
+            return CodeJudge(members: isListed ? [("urn:lab", "K")] : nil, doubts: .never) {
+                ($0 == "urn:lab" && $1 == "K", nil)
+            }
+        }
+    }
+
     private static func outcome(_ type: String, _ items: [(String, String)], _ view: SearchView)
         throws -> Outcome
     {
         (view.base, view.now) = ("http://localhost/fhir", 1_700_000_000_000_000)
-        view.codes = { _ in [(system: "urn:lab", code: "K")] }
+        view.terminology = OneCode()
         do {
             var search = Search(view, types: [type])
             for (name, value) in items {

@@ -21,6 +21,8 @@ private func include(_ property: String, _ operation: String, _ value: String) -
             "is-a": include("concept", "is-a", "100002"),
             "list": "{'system':'\(snomed)','concept':[{'code':'200001'},{'code':'999999'}]}",
             "old": include("constraint", "=", "<< 200002"),
+            "not": include("concept", "is-not-a", "100002"),
+            "minus": include("constraint", "=", "* MINUS << 100002"),
             "bad": include("constraint", "=", "<< 999999"),
             "vmp": "{'system':'\(dmd)','filter':[{'property':'parent','op':'=','value':'VMP'}]}",
         ]
@@ -60,6 +62,14 @@ private func include(_ property: String, _ operation: String, _ value: String) -
         #expect(try marks(matcher, written, in: spelling) == "+ - +? +")
         #expect(try marks(matcher, ["100002"], in: "urn:other") == "-")
         #expect(matcher.systems == [snomed, dmd] && matcher.canDoubt)
+    }
+
+    @Test(arguments: ["urn:not", "urn:minus"])
+    func aRetiredCodeDoesNotEscapeAnExclusion(url: String) throws {
+        let matcher = try terminology.matcher(valueSet: url)
+        #expect(
+            try marks(matcher, ["100004", "100005", "200001", "200004", "200005"]) == "+ - -? +? +")
+        #expect(try matcher.codes(limit: 100) == nil)
     }
 
     @Test func aRootCountsInBothEditionsAndStandsForItsSuccessors() throws {

@@ -140,7 +140,7 @@ import Testing
         ([expiry: now + 20 * 86_400], "warning certificates n2 rotate"),
         ([expiry: now + 2 * 86_400], "critical certificates n2 rotate"),
         ([expiry: -1e300], "critical certificates n2 rotate"),
-        (["spine_auth_enabled": 0], "critical authentication - install"),
+        (["spine_auth_enabled": 0], "critical authentication - security"),
         (["spine_insecure": 1, "spine_sandbox": 0], "warning authentication - tls"),
         (["spine_insecure": 0, "spine_sandbox": 1], "warning authentication - install"),
         (["spine_insecure": 0, "spine_sandbox": 0], nil),
@@ -155,7 +155,7 @@ import Testing
         (["spine_auth_record_policy_enforced": 0], "warning authentication - upgrades"),
         (
             ["spine_auth_record_policy_enforced": 0, "spine_auth_enabled": 0],
-            "critical authentication - install"
+            "critical authentication - security"
         ),
         (["spine_audit_repaired_records_total": 1], "warning authentication n2 audit"),
         (["spine_audit_copy_failing": 1], "warning authentication n2 audit"),

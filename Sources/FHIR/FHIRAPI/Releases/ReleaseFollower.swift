@@ -120,10 +120,14 @@ package final class ReleaseFollower: ReleaseSource {
         do {
             let (stored, time): (Bytes, UInt64) = try await records.record(
                 ReleaseCatalogue.key, linearizable: linearizable)
+            // A replica that lags must not make this member close a release. Only a restore really goes back.
+            if !linearizable, time < state.withLock(\.changedAt) {
+                return await read(linearizable: true)
+            }
             let catalogue: ReleaseCatalogue =
                 stored.isEmpty ? ReleaseCatalogue() : try ReleaseCatalogue(decoding: stored)
             state.withLock {
-                ($0.seen, $0.problems[""], $0.changedAt) = (catalogue, nil, max($0.changedAt, time))
+                ($0.seen, $0.problems[""], $0.changedAt) = (catalogue, nil, time)
             }
             return catalogue
         } catch {

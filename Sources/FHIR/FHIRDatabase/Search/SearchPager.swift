@@ -139,7 +139,7 @@ struct SearchPager: Sendable {
         _ page: inout SearchsetPage, with found: Gathered<SearchCall.Reply>, at here: PagePosition,
         offsetMax: Int
     ) {
-        page.notices += found.reply.doubts
+        page.doubts = found.reply.doubts
         let shown: Int = page.matches.count
         precondition(
             shown <= call.count, "a page has \(shown) matches for a _count of \(call.count)")

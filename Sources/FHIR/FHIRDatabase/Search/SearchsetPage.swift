@@ -61,6 +61,8 @@ package struct SearchsetPage: Sendable, HoldsRecords {
     package var caveat: String?
     /// They say that resources are withheld.
     package var notices: [String] = []
+    /// They tell of codes that could not be judged.
+    package var doubts: [String] = []
     /// The reasons of the marks on its patients.
     package internal(set) var marks: [RecoveryHold.Reason] = []
     /// A group that it has read has holds or marks, or it has met an invalidated patient.

@@ -84,7 +84,8 @@ final class ViewRelease: ViewTerminology {
                 )
             case .member: (true, nil)
             case .notMember: (false, nil)
-            case .doubtful(let isMember, let reason): (isMember, reason)
+            case .doubtful(let isMember, let reason):
+                (isMember, "the code '\(code.prefix(100))' cannot be judged, because \(reason)")
             }
         }
     }

@@ -54,6 +54,18 @@ extension SearchsetPage {
         if let warning { entries.append(FHIRService.outcomeEntry(warning)) }
         if let gap = added.warning { entries.append(FHIRService.outcomeEntry(gap, .incomplete)) }
         entries += (notices + marks.map(\.notice)).map { FHIRService.outcomeEntry($0, .incomplete) }
+        if let first = doubts.first,
+            var entry = FHIRService.outcomeEntry(first, .incomplete).object,
+            var outcome = entry["resource"]?.object
+        {
+            // A client may show only one OperationOutcome.
+            outcome["issue"] = .array(
+                doubts.map {
+                    ["severity": "warning", "code": "incomplete", "diagnostics": .string($0)]
+                })
+            entry["resource"] = .object(outcome)
+            entries.append(.object(entry))
+        }
         var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
         if let total { bundle["total"] = .number(String(total)) }
         let used = asked.items.filter {
@@ -68,7 +80,12 @@ extension SearchsetPage {
                     .tooLong))
         }
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
-        (answer.body, answer.warning) = (.object(bundle), notices.first ?? warning ?? caveat)
+        (answer.body, answer.warning) = (
+            .object(bundle),
+            notices.first ?? warning ?? caveat
+                ?? doubts.first.map { _ in "The result has a notice of codes that cannot be judged"
+                }
+        )
         answer.headers["X-Search-Plan"] = plan
         return answer
     }

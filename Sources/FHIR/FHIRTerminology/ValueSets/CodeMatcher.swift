@@ -27,6 +27,8 @@ package struct CodeMatcher: Sendable {
     private let editions: [Edition]
     /// The code systems that rules select from, and that a code can be newer than.
     private let selected: [Lexicon]
+    /// The set takes codes for being outside a part of the hierarchy, as all retired ones are.
+    private let hasComplement: Bool
 
     fileprivate init(_ composition: Composition, in terminology: Terminology) throws {
         if let failure = composition.failure, composition.stored?.isComplete != true {
@@ -47,6 +49,10 @@ package struct CodeMatcher: Sendable {
         editions = namedTwins.isEmpty ? [] : try terminology.source.release()?.editions ?? []
         systems = Set(namedTwins.isEmpty ? named : named + Self.twins)
         canDoubt = !editions.isEmpty || !selected.isEmpty
+        hasComplement =
+            !editions.isEmpty
+            && (([composition] + composition.imported).contains { !$0.excludes.isEmpty }
+                || composition.clauses.contains { $0.rule.filters.contains(where: \.mayNegate) })
     }
 
     /// - Parameter charge: receives the work done, and may end it by throwing.
@@ -62,10 +68,21 @@ package struct CodeMatcher: Sendable {
         let isTwin: Bool = Self.twins.contains(system)
         guard isTwin || systems.contains(system) else { return .notMember }
         let spellings: [String] = isTwin ? namedTwins : [system]
-        if try isMember(code, of: spellings, charge) { return .member }
-        if isTwin, editions.contains(where: { $0.concept(code: code).map($0.isActive) == false }) {
-            return try verdict(ofRetired: code, charge)
+        var isRetired: Bool {
+            isTwin && editions.contains { $0.concept(code: code).map($0.isActive) == false }
         }
+        if try isMember(code, of: spellings, charge) {
+            guard hasComplement, isRetired else { return .member }
+            return switch try verdict(ofRetired: code, charge) {
+            case .member: .member
+            case .notMember:
+                .doubtful(
+                    isMember: false, reason: "it is retired, and its successors are outside the set"
+                )
+            case .doubtful(_, let reason): .doubtful(isMember: true, reason: reason)
+            }
+        }
+        if isRetired { return try verdict(ofRetired: code, charge) }
         // All of dm+d is in SNOMED CT, so dm+d does not lack a concept that only SNOMED CT has.
         var lacking: Canonical?
         for lexicon in selected where spellings.contains(lexicon.about.canonical.url) {
@@ -122,8 +139,12 @@ package struct CodeMatcher: Sendable {
                     isMember: true, reason: "it is retired, and only some of its successors match")
                 : .member
         }
-        return reachesOther && !ends
-            ? .notMember : .doubtful(isMember: false, reason: "it is retired and has no successor")
+        guard !reachesOther || ends else { return .notMember }
+        return .doubtful(
+            isMember: false,
+            reason: seen.count == 1
+                ? "it is retired and has no successor"
+                : "it is retired, and a successor cannot be judged")
     }
 
     /// An expression means no more than its focus, so a focus that leads to a member may too.
@@ -138,11 +159,12 @@ package struct CodeMatcher: Sendable {
         return .doubtful(isMember: mayBeMember, reason: "it refines a retired concept")
     }
 
-    /// Returns all codes that `judge` takes for members, or nil if there are more than `limit`.
+    /// Returns all codes that `judge` takes for members, or nil if there are more than `limit` or the rules exclude some.
     /// Post-coordinated expressions and other spellings of a code are missing unless they are listed.
     package func codes(limit: Int, charge: Charge = { _ in }) throws -> [(
         system: String, code: String
     )]? {
+        guard !hasComplement else { return nil }
         var meter = Meter()
         func metered(_ count: Int) throws {
             try charge(count)

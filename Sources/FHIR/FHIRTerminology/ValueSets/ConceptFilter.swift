@@ -27,6 +27,16 @@ struct ConceptFilter: Sendable {
 
     private var isOnCode: Bool { property == "concept" || property == "code" }
 
+    /// Whether it may select concepts for what they lack. A term in a constraint can make it true in vain.
+    var mayNegate: Bool {
+        guard property == "constraint" else {
+            return ["is-not-a", "not-in"].contains(operation)
+                || operation == "exists" && value == "false"
+        }
+        let text: String = value.lowercased().filter { !$0.isWhitespace }
+        return ["minus", "[0"].contains { text.contains($0) }
+    }
+
     /// - Parameter followsHistory: lets a retired code of a hierarchy filter stand for its successors too.
     func conditions(in lexicon: Lexicon, followsHistory: Bool, charge: Charge) throws -> [Condition]
     {

@@ -71,6 +71,11 @@ extension ConstraintCompiler {
     {
         let sets: [ReferenceSet] = try referenceSets(syntax)
         let named: Set<UInt64> = Set(Self.named(in: syntax))
+        // Its file or its extension may have been left out of the import.
+        if let id = named.subtracting(sets.map(\.id)).min() {
+            throw LanguageError(
+                .unknownConcept, "The reference set \(id) has no rows in \(edition.version)")
+        }
         for set in sets
         where set.refersToDescriptions && set.members.isEmpty && named.contains(set.id) {
             throw LanguageError(

@@ -94,11 +94,8 @@ struct StoredReleases {
                 "the release has \(bytes.count) bytes, and the limit is \(ReleaseCatalogue.releaseBytesMax)"
             )
         }
-        let release = try Release(bytes: bytes)
-        let entry = ReleaseCatalogue.Entry(
-            sha256: Hex.encode(try Crypto.sha256(bytes)), bytes: bytes.count,
-            snomed: release.snomed?.version,
-            dmd: release.dmd?.version)
+        let entry = try ReleaseCatalogue.Entry(
+            Release(bytes: bytes), sha256: Hex.encode(Crypto.sha256(bytes)))
         let chunks: [(key: String, range: Range<Int>)] = entry.chunks
         try await withThrowingTaskGroup(of: Void.self) { [client] group in
             for (number, (key, range)) in chunks.enumerated() {

@@ -56,7 +56,7 @@ struct TerminologyCommand: AsyncParsableCommand {
             commandName: "import",
             abstract: "Build a release from downloaded files, and switch to it.",
             discussion:
-                "A release replaces the one in use whole, so give all packages each time. It is not switched to if it lacks SNOMED CT or dm+d that is in use, or has an earlier version.",
+                "A release replaces the one in use whole, so give all packages each time. It is not switched to if it lacks SNOMED CT or dm+d that is in use, has an earlier version, or has far fewer rows.",
             examples: ["spinectl terminology import uk_sct2mo_41.0.0.zip nhsbsa_dmd_1.0.0.zip"])
 
         @OptionGroup var options: Options

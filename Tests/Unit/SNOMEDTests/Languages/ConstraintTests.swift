@@ -58,7 +58,7 @@ func refusal(_ body: () throws -> Any) -> String {
 
     @Test func findsWhatTheRandomConstraintsDoNotCover() throws {
         let cases = [
-            "lab#12-3 |liver|": "liver", ">! \"LAB#12-3\"": "body", "^ $empty": "",
+            "lab#12-3 |liver|": "liver", ">! \"LAB#12-3\"": "body",
             "^ [*] $problems": "illness", "^ (< $sets)": "illness lung",
             "^ $sameAs {{ M active = \"*\" }} {{ M refsetId = $sameAs }}": "retired",
             "* : $strength = #2.5": "tablet", "* : $strength = \"2.50\"": "",
@@ -114,6 +114,7 @@ func refusal(_ body: () throws -> Any) -> String {
             "* {{ dialect = en-nhs-clinical }}": "unknownConcept: The language reference set",
             "LAB#9": "unknownConcept: Cannot resolve LAB#9: 0 concepts",
             "X#9": "unknownConcept: Cannot resolve X#9: the edition has no such scheme",
+            "^ $empty": "unknownConcept: The reference set $empty has no rows",
             "^ $english": "unsupported: The members of $english are descriptions",
             "^ [*] $sameAs": "unsupported: Several fields",
             "^ [mapTarget] $sameAs": "unsupported: The reference set has no field 'maptarget'",
