@@ -46,7 +46,7 @@ def start_seconds(store: stores.Store, first_request: str) -> float:
 def load(server: fhir.Server, codes: list[str]) -> None:
     """A patient's Conditions have one code, so that a search by it and one from the root have the same matches."""
     for number, code in enumerate(codes):
-        resources = [{"resourceType": "Patient", "id": f"p{number}"}, *(
+        resources: list[dict[str, object]] = [{"resourceType": "Patient", "id": f"p{number}"}, *(
             {"resourceType": "Condition", "id": f"c{number}-{each}", "subject": {"reference": f"Patient/p{number}"},
              "code": {"coding": [{"system": SCT, "code": code}]}} for each in range(CONDITIONS))]
         entries = [{"resource": each, "request": {"method": "PUT", "url": f"{each['resourceType']}/{each['id']}"}} for each in resources]

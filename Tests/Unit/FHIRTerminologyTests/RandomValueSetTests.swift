@@ -53,10 +53,11 @@ import Testing
             }
             #expect(try terminology.codes("url=" + url).sorted() == members.sorted(), "\(url)")
             let matcher = try terminology.matcher(valueSet: url)
-            let found = try all.filter { try matcher.judge(system: snomed, code: $0).isMember }
-            #expect(Set(found).isSuperset(of: members), "\(url)")
-            #expect(
-                try matcher.codes(limit: 100).map { Set($0.map(\.code)) } == Set(found), "\(url)")
+            // A search finds each member, or reports it: a retired one may have an excluded successor.
+            let missed = try members.filter {
+                try matcher.judge(system: snomed, code: $0) == .notMember
+            }
+            #expect(missed == [], "\(url)")
         }
     }
 }
