@@ -16,7 +16,7 @@ from .spinectl import Spinectl
 PDS = "/personal-demographics/FHIR/R4"
 NRL = "/record-locator/{}/FHIR/R4/DocumentReference"
 PRACTICE, PHARMACY, TRUST = "Y99999", "FA123", pointers.OURS
-SCOPES = {"fhir": "system/Patient.cru", "allergies": "system/AllergyIntolerance.s", "pds": "spine/pds.worker", "producer": f"spine/nrl.producer:{TRUST}",
+SCOPES = {"fhir": "system/Patient.cru", "allergies": "system/AllergyIntolerance.rs", "pds": "spine/pds.worker", "producer": f"spine/nrl.producer:{TRUST}",
           "consumer": f"spine/nrl.consumer:{TRUST}", "prescriber": f"spine/eps.prescriber:{PRACTICE}",
           "dispenser": f"spine/eps.dispenser:{PHARMACY}", "tracker": "spine/eps.tracker",
           "uploader": "spine/scr.writer", "reader": "spine/scr.reader"}
@@ -135,7 +135,9 @@ class Sample:
         else:
             words += ["--cacert", tls / "ca.pem", "--cert", tls / "client.pem", "--key", tls / "client-key.pem"] if cluster.secure else []
             Spinectl(Path(cluster.server).parent).ok(*words, "--endpoints", ",".join(node.client for node in cluster.nodes))
-        client.ok("PUT", "/fhir/AllergyIntolerance/ada-amoxicillin", {
+        if client.send("GET", path := "/fhir/AllergyIntolerance/ada-amoxicillin").status == 200:
+            return
+        client.ok("PUT", path, {
             "resourceType": "AllergyIntolerance", "id": "ada-amoxicillin", "patient": {"reference": f"Patient/{NUMBERS[0]}"},
             "clinicalStatus": prescriptions.concept("http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical", "active"),
             "code": prescriptions.concept(terminology.SNOMED_SYSTEM, terminology.AMOXICILLIN, "Amoxicillin")})

@@ -11,7 +11,7 @@ from lib import fhir, prescriptions, sample, services
 from lib.cluster import LocalCluster, free_base_port
 
 # A text in the response to each printed request.
-EXPECTED = ("Okafor", sample.NUMBERS[0], "Mental health crisis plan", "Allergy to penicillin", '"0005"', "Amoxicillin",
+EXPECTED = ("Okafor", sample.NUMBERS[0], "ada-amoxicillin", "Mental health crisis plan", "Allergy to penicillin", '"0005"', "Amoxicillin",
             "information", "information", '"0008"', "nomination-removed", "information", '"openapi"')
 
 

@@ -97,7 +97,7 @@ def test_the_other_forms_of_a_search(server):
     assert [each["resource"].get("id") for each in chained["entry"] if each["search"]["mode"] == "match"] == ["ada"]
     assert "is not listed" in json.dumps(chained)
     assert t.NEW_PENICILLIN in json.dumps(expect(400, server.get(f"AllergyIntolerance?code:below={SCT}|{t.NEW_PENICILLIN}")))
-    with pytest.raises(AssertionError, match="spreadsheet"):
+    with pytest.raises(AssertionError, match="take the digits from the source"):
         record(server, "rounded", None, code={"coding": [{"system": t.DMD_SYSTEM, "code": "3.88473E+16"}]})
     with check("a condition does not act on a code that it cannot judge"):
         expect(412, server.request("DELETE", f"AllergyIntolerance?_id=new&code:not-in={quote(PENICILLINS)}"))

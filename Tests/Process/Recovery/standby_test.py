@@ -101,7 +101,7 @@ def test_a_standby_serves_nothing_and_takes_over_without_the_primarys_repository
         expect(200, server.request("POST", "Patient/c/$expunge"))
     primary.ok("keyspace", "create", "notes", "--replicas", 1)
     primary.ok("put", "n", "1", "--keyspace", "notes")
-    assert pair.follow().stderr.strip().endswith(": notes")
+    assert [line.rpartition(": ")[2] for line in pair.follow().stderr.splitlines() if "loaded as of" in line] == ["notes"]
     primary.ok("put", "n", "2", "--keyspace", "notes")
     assert "loaded" not in pair.follow().stderr
     with check("a primary that takes writes is not replaced"):
