@@ -269,6 +269,7 @@ def test_a_notice_keeps_to_the_scopes_and_is_audited(clusters, releases):
         root.ok("role", "grant-permission", "terminologist", *grant, "--prefix", *cluster.connection)
     root.ok("user", "grant-role", "operator", "terminologist", *cluster.connection)
     operator.ok(*importing)
+    eventually("the import's entry", lambda: "$chunk/" in root.ok("audit", "search", "--actor", "operator", *cluster.connection).stdout)
 
     def server(scope, subject):
         return fhir.Server(cluster.nodes[0].fhir, token=cluster.fhir_token(scope, subject))

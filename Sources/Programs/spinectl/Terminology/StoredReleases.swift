@@ -38,6 +38,11 @@ struct StoredReleases {
             if creates, !exists {
                 _ = try await system.createKeyspace(
                     ReleaseCatalogue.keyspace, replicas: 3, allowsFewer: true)
+                // A write there changes what searches find.
+                var auditing = Spine_V1_SetAuditingRequest()
+                auditing.keyspace = ReleaseCatalogue.keyspace
+                (auditing.reads, auditing.writes) = (true, true)
+                try await system.changeAccess(MethodPath.Access.setAuditing, auditing)
                 exists = true
             }
             try await connection.run(keyspace: ReleaseCatalogue.keyspace) { [exists] client in
