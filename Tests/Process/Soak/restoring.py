@@ -87,9 +87,13 @@ def _examine(world: World, cluster: SecuredCluster, moment: int, warnings: str, 
             cluster.ctl("root").ok("user", "grant-role", "root", role, *cluster.connection)
         connections = Connections(cluster, "root")
         names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection)
-                 if row["name"] not in ("system", BALLAST, *NHS_BASES) and not row["name"].startswith("audit_")]
+                 if row["name"] not in ("system", "terminology", BALLAST, *NHS_BASES) and not row["name"].startswith("audit_")]
         restore = Restore(moment, {name: contents(cluster, connections, name) for name in names}, warnings)
         restore.problems += check_bases(world.nhs_histories, connections, cluster.nodes[0], moment, is_released=cluster is world.standby.cluster)
+        if is_latest:
+            states = [each["state"] for each in cluster.ctl("root").json("terminology", "list", *cluster.connection)]
+            if len(states) != 2 or "current" not in states:
+                restore.problems.append(f"the restored terminology releases are {states}")
         if world.ballast and is_latest:
             restore.problems += world.ballast.check(connections, cluster.nodes[0])
         if replays:
