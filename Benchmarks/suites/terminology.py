@@ -46,9 +46,10 @@ def start_seconds(store: stores.Store, first_request: str) -> float:
 def load(server: fhir.Server, codes: list[str]) -> None:
     """A patient's Conditions have one code, so that a search by it and one from the root have the same matches."""
     for number, code in enumerate(codes):
-        resources: list[dict[str, object]] = [{"resourceType": "Patient", "id": f"p{number}"}, *(
+        resources: list[dict[str, object]] = [{"resourceType": "Patient", "id": f"p{number}"}]
+        resources += [
             {"resourceType": "Condition", "id": f"c{number}-{each}", "subject": {"reference": f"Patient/p{number}"},
-             "code": {"coding": [{"system": SCT, "code": code}]}} for each in range(CONDITIONS))]
+             "code": {"coding": [{"system": SCT, "code": code}]}} for each in range(CONDITIONS)]
         entries = [{"resource": each, "request": {"method": "PUT", "url": f"{each['resourceType']}/{each['id']}"}} for each in resources]
         if (answer := server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries})).status != 200:
             raise ClusterError(f"the load failed: {answer.body[:300]!r}")
