@@ -75,13 +75,14 @@ package struct ReleaseCatalogue: Equatable, Sendable {
                 case .number(let text)? = entry["bytes"], let size = Int(text),
                 (1...Self.releaseBytesMax).contains(size), let counts = entry["counts"]?.array
             else { throw damaged }
+            let numbers: [Int] = counts.compactMap { (count: JSONValue) -> Int? in
+                count.text.flatMap { UInt32($0) }.map { Int($0) }
+            }
+            guard numbers.count == counts.count else { throw damaged }
             releases.append(
                 Entry(
                     sha256: sha256, bytes: size, snomed: entry["snomed"]?.string,
-                    dmd: entry["dmd"]?.string,
-                    counts: counts.map {
-                        if case .number(let text) = $0 { Int(UInt32(text) ?? 0) } else { 0 }
-                    }))
+                    dmd: entry["dmd"]?.string, counts: numbers))
         }
         (current, previous, next) = (
             json["current"]?.string, json["previous"]?.string, json["next"]?.string

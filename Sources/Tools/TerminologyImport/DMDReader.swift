@@ -86,11 +86,12 @@ package struct DMDReader {
         // An AMP's DESC names its supplier too, which distinguishes it from its VMP.
         let display: String = try record.text(record.fields["DESC"] == nil ? "NM" : "DESC")
         let others: [String] = ["NM", "ABBREVNM"].compactMap { record.fields[$0] }
+        let invalid: Int = record.fields["INVALID"] == nil ? 0 : try record.number("INVALID")
         var entry = Entry(
             parents: [code.id] + (try parents.map(record.id)),
             names: [display] + others.filter { $0 != display },
             previousName: record.fields["NMPREV"] ?? record.fields["NM_PREV"],
-            isValid: record.fields["INVALID"].flatMap { Int($0) } != 1)
+            isValid: invalid != 1)
         // One identifier can be in two classes, such as a VTM and an ingredient.
         if let known = entries[id], known != entry {
             let pair: [Entry] = [known, entry].sorted {

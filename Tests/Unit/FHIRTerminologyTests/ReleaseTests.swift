@@ -23,6 +23,13 @@ private func include(_ property: String, _ operation: String, _ value: String) -
             "old": include("constraint", "=", "<< 200002"),
             "not": include("concept", "is-not-a", "100002"),
             "minus": include("constraint", "=", "* MINUS << 100002"),
+            "expression": include("expression", "=", "* MINUS << 100002"),
+            "dotted": include("constraint", "=", "* . 100006"),
+            "equal": include("concept", "=", "200002"),
+            "in": include("concept", "in", "200002"),
+            "child": include("concept", "child-of", "200002"),
+            "leaf": include("concept", "descendent-leaf", "200002"),
+            "strict": include("concept", "descendent-of", "200002"),
             "bad": include("constraint", "=", "<< 999999"),
             "vmp": "{'system':'\(dmd)','filter':[{'property':'parent','op':'=','value':'VMP'}]}",
         ]
@@ -64,12 +71,56 @@ private func include(_ property: String, _ operation: String, _ value: String) -
         #expect(matcher.systems == [snomed, dmd] && matcher.canDoubt)
     }
 
-    @Test(arguments: ["urn:not", "urn:minus"])
+    @Test(arguments: ["urn:not", "urn:minus", "urn:expression"])
     func aRetiredCodeDoesNotEscapeAnExclusion(url: String) throws {
         let matcher = try terminology.matcher(valueSet: url)
         #expect(
             try marks(matcher, ["100004", "100005", "200001", "200004", "200005"]) == "+ - -? +? +")
+        let indirect: [String] = ["200002", "200006", "200001 |Old|", "200001:100006=100004"]
+        #expect(try marks(matcher, indirect) == "-? +? -? +?")
         #expect(try matcher.codes(limit: 100) == nil)
+    }
+
+    @Test func anInvalidProductKeepsItsPlaceUnderAnExclusion() throws {
+        var rows = EditionRows()
+        rows.add(100_001, "Moiety")
+        rows.add(100_002, "Wanted", under: 100_001, isActive: false)
+        rows.add(100_003, "Excluded", under: 100_001, isActive: false)
+        let medicines = try Release(bytes: Release.build(snomed: nil, dmd: rows).bytes)
+        let excluded: String = "[{'system':'\(dmd)','concept':[{'code':'100003'}]}]"
+        let rules: JSONValue = try valueSet(
+            "urn:v", "'compose':{'include':[{'system':'\(dmd)'}],'exclude':\(excluded)}")
+        let matcher = try Terminology(source: InMemoryDefinitions([rules], release: medicines))
+            .matcher(valueSet: "urn:v")
+        #expect(try marks(matcher, ["100002", "100003"], in: dmd) == "+ -")
+    }
+
+    @Test(arguments: [
+        ("equal", "+ -"), ("in", "+ -"), ("child", "- +"), ("leaf", "- +"), ("strict", "- +"),
+    ])
+    func aRetiredCodeInAFilterStandsForItsSuccessors(name: String, expected: String) throws {
+        let matcher = try terminology.matcher(valueSet: "urn:" + name)
+        #expect(try marks(matcher, ["100003", "100005"]) == expected)
+    }
+
+    @Test func anExpressionThatTheRulesCannotTestIsUndecided() throws {
+        let code: String = "100003:100006=100004"
+        #expect(try marks(terminology.matcher(valueSet: "urn:dotted"), [code]) == "-?")
+        let found = try terminology.contains(system: snomed, code: code, valueSet: "urn:dotted")
+        #expect(found != .member && found != .notMember)
+        let request = query("url=urn:dotted&system=\(snomed)&code=\(code)")
+        #expect(failure { try terminology.perform(.validateInValueSet, request) } == .notSupported)
+    }
+
+    @Test func aCatalogueWithADamagedCountIsRefused() throws {
+        func catalogue(_ count: String) throws -> ReleaseCatalogue {
+            let sha256 = String(repeating: "a", count: 64)
+            let entry: String = "{'sha256':'\(sha256)','bytes':1,'counts':[\(count),0,0]}"
+            return try ReleaseCatalogue(
+                decoding: json("{'format':1,'releases':[\(entry)]}").serialized())
+        }
+        #expect(failure { try catalogue("1") } == nil)
+        #expect(failure { try catalogue("-1") } == .invalid)
     }
 
     @Test func aRootCountsInBothEditionsAndStandsForItsSuccessors() throws {

@@ -20,6 +20,7 @@ private let composeCases: [(String, String)] = [
     (filter("form", "=", "tablet"), "aspirin"),
     (filter("parent", "=", "drug"), "antibiotic aspirin"),
     (filter("code", "in", "water, aspirin"), "aspirin water"),
+    (filter("code", "in", "water , aspirin"), "aspirin water"),
     (filter("parent", "exists", "false"), "drug water"),
     (filter("parent", "exists", "false") + ",'inactive':false", "drug"),
     ("'include':[{'valueSet':['urn:two']},{'valueSet':['urn:two']}]", "water aspirin"),
@@ -126,6 +127,30 @@ private let composeCases: [(String, String)] = [
         #expect(failure { try terminology.codes("url=urn:regex") } == .invalid)
         #expect(try terminology.expansion("url=urn:large&count=1")["total"] == 10_001)
         #expect(try terminology.contains(system: nil, code: "a", valueSet: "urn:0") != .notMember)
+    }
+
+    @Test(arguments: [
+        filter("parent", "exists", "False"),
+        "'include':[{'valueSet':['http://hl7.org/fhir/ValueSet/name-use'],'concept':[{'code':'old'}]}]",
+    ])
+    func aMalformedRuleIsRefused(compose: String) throws {
+        let terminology = try drugs([valueSet("urn:v", "'compose':{\(compose)}")])
+        #expect(failure { try terminology.codes("url=urn:v") } == .invalid)
+    }
+
+    @Test func aReservedSpaceWithABadPatternLeavesACodeUndecided() throws {
+        func lacks(_ code: String, _ pattern: String) throws -> Bool {
+            let system = try json(
+                """
+                {'resourceType':'CodeSystem','url':'urn:r','concept':[{'code':'a'}],'extension':[
+                 {'url':'http://hl7.org/fhir/StructureDefinition/codesystem-reservedCodeSpace',
+                  'extension':[{'url':'reservedCodeSpace','valueString':'\(pattern)'}]}]}
+                """)
+            return try drugs([system]).lacks(code, in: Canonical("urn:r"))
+        }
+        let found: [Bool] = try [lacks("x1", "x.*"), lacks("y", "x.*"), lacks("a", "(x")]
+        #expect(found == [false, true, false])
+        #expect(failure { try lacks("x1", "(x") } == .invalid)
     }
 
     @Test func errorsOfTheSourcePropagate() {

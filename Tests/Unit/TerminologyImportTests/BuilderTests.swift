@@ -79,6 +79,16 @@ private let (a, b, c, d) = (sctid(1), sctid(2), sctid(3), sctid(4))
         expectRefusal("of 20250801, but the files have that of 20200131") { try open(rows) }
     }
 
+    @Test mutating func aDependencyWithoutDatesIsNoted() throws {
+        var withoutFields: EditionRows = rows
+        withoutFields.addMember(of: SCTID.moduleDependencies, component: a)
+        depend(b, on: a, 20_251_101, 2025)
+        for given in [rows, withoutFields] {
+            let notes: [String] = try Release.build(snomed: given).notes
+            #expect(notes.first?.contains("1 module dependencies lack two dates") == true)
+        }
+    }
+
     @Test mutating func theNHSDialectComesFirst() throws {
         func prefer(_ item: Int, _ term: String, in dialect: UInt64) {
             rows.addDescription(id: sctid(item, partition: 11), concept: a, term: term)

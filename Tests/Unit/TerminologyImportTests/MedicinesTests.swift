@@ -49,6 +49,11 @@ import Testing
         expectRefusal(fault) { try download.imported() }
     }
 
+    @Test mutating func anInvalidFlagMustBeANumber() {
+        download["f_amp2_3150126.xml"].replace("<INVALID>1<", with: "<INVALID>yes<")
+        expectRefusal("INVALID is 'yes'") { try download.imported() }
+    }
+
     @Test mutating func allFilesOfOneReleaseAreNeeded() {
         let packs = download.files.removeValue(forKey: "f_ampp2_3150126.xml")
         expectRefusal("lacks its file f_ampp2") { try download.imported() }

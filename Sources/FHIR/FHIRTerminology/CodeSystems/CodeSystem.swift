@@ -21,6 +21,8 @@ package final class CodeSystem: Vocabulary {
     /// The properties that the resource declares or uses, with their URIs.
     private let propertyURIs: [String: String?]
     private let reservedSpaces: [(pattern: RegularExpression, display: String?)]
+    /// Whether a reserved space has no valid pattern, or is beyond the limit of their number.
+    private let hasUnreadSpace: Bool
 
     var identity: ObjectIdentifier { ObjectIdentifier(self) }
 
@@ -87,18 +89,19 @@ package final class CodeSystem: Vocabulary {
         (active, self.abstract) = (all.subtracting(inactive), abstract)
         base = content == "supplement" ? resource["supplements"]?.string.map(Canonical.init) : nil
         isGlobal = resource.extensionText("/codesystem-supplement-global") == "true"
-        reservedSpaces = resource.extensions("/codesystem-reservedCodeSpace")
-            .prefix(TerminologyLimits.valuesMax).compactMap { space in
-                space.extensionText("reservedCodeSpace").flatMap { try? RegularExpression($0) }
-                    .map { ($0, space.extensionText("default-display")) }
-            }
+        let spaces: [JSONValue] = resource.extensions("/codesystem-reservedCodeSpace")
+        reservedSpaces = spaces.prefix(TerminologyLimits.valuesMax).compactMap { space in
+            space.extensionText("reservedCodeSpace").flatMap { try? RegularExpression($0) }
+                .map { ($0, space.extensionText("default-display")) }
+        }
+        hasUnreadSpace = reservedSpaces.count < spaces.count
         about = About(
             canonical: Canonical(of: resource), name: resource["name"]?.string,
             language: resource["language"]?.string, content: content,
             hierarchyMeaning: resource["hierarchyMeaning"]?.string ?? "is-a",
             needsVersion: resource["versionNeeded"] == true, conceptCount: elements.count,
             standing: About.standing(of: resource),
-            openness: reservedSpaces.isEmpty ? nil : "reserves codes for its users")
+            openness: spaces.isEmpty ? nil : "reserves codes for its users")
     }
 
     /// Adds to a resource the concepts of the others that have its version, since a large system is often stored in parts.
@@ -123,8 +126,14 @@ package final class CodeSystem: Vocabulary {
     }
 
     func unlistedTerm(_ code: String, charge: Charge) throws -> Term? {
-        try reservedSpaces.first { try $0.pattern.matches(code, charge: charge) }
-            .map { .reserved($0.display) }
+        for space in reservedSpaces {
+            if try space.pattern.matches(code, charge: charge) { return .reserved(space.display) }
+        }
+        guard hasUnreadSpace else { return nil }
+        throw TerminologyError(
+            .invalid,
+            "The code '\(code.prefix(100))' cannot be judged: CodeSystem \(about.canonical) has a "
+                + "reservedCodeSpace that is no valid regular expression, or too many of them.")
     }
 
     func code(of concept: Concept) -> String { elements[concept.number]["code"]?.string ?? "" }

@@ -108,9 +108,10 @@ struct EditionVocabulary: Vocabulary {
         case ("constraint", "="), ("expression", "="):
             return try constraint(filter.value, followsHistory, charge: charge)
         case ("expressions", "="): return .expressions(areAllowed: filter.value == "true")
-        case ("concept", "in"), ("code", "in"): return try membership(filter.values, charge)
+        case ("concept", "in"), ("code", "in"):
+            return try membership(filter.values, followsHistory, charge)
         case ("concept", "not-in"), ("code", "not-in"):
-            return .not(try membership(filter.values, charge))
+            return .not(try membership(filter.values, false, charge))
         case ("refset", "exists"):
             let sets: [Concept] = edition.referenceSets.compactMap { edition.concept(id: $0.id) }
             return .among(Set(sets)).negated(if: filter.value == "false")
@@ -146,7 +147,9 @@ struct EditionVocabulary: Vocabulary {
 
     /// Each code stands for the members of its reference set, or else for itself. UK Core writes
     /// `^` before a reference set.
-    private func membership(_ codes: [String], _ charge: Charge) throws -> Condition {
+    private func membership(_ codes: [String], _ followsHistory: Bool, _ charge: Charge) throws
+        -> Condition
+    {
         var (sets, others): ([ReferenceSet], Set<Concept>) = ([], [])
         let allSets: Concept? = edition.concept(id: 900_000_000_000_455_006)
         for code in codes.distinct {
@@ -166,7 +169,8 @@ struct EditionVocabulary: Vocabulary {
                     .invalid, "vs-invalid",
                     "\(code) is not a reference set of concepts in \(about.canonical).")
             }
-            others.insert(concept)
+            others.formUnion(
+                try widening([concept], followsHistory: followsHistory, charge: charge))
         }
         return .among(others, referenceSets: sets)
     }

@@ -55,6 +55,18 @@ extension Vocabulary {
         return found
     }
 
+    /// Returns the concepts, and with `followsHistory` the successors of the retired ones too.
+    func widening(_ concepts: [Concept], followsHistory: Bool, charge: Charge) throws -> [Concept] {
+        guard followsHistory, let edition = (self as? EditionVocabulary)?.edition else {
+            return concepts
+        }
+        var found: Set<Concept> = []
+        for concept in concepts {
+            found.formUnion(try closure(of: concept, along: edition.successors, charge: charge))
+        }
+        return found.sorted()
+    }
+
     /// The cost of one operation on sets of concepts.
     var setSteps: Int { 1 + about.conceptCount / 512 }
 }

@@ -58,9 +58,13 @@ package struct CodeMatcher: Sendable {
     /// - Parameter charge: receives the work done, and may end it by throwing.
     package func judge(system: String, code: String, charge: Charge = { _ in }) throws -> Verdict {
         var meter = Meter()
-        return try verdict(system, code) {
-            try charge($0)
-            try meter.charge($0)
+        do {
+            return try verdict(system, code) {
+                try charge($0)
+                try meter.charge($0)
+            }
+        } catch let error as TerminologyError where error.detail == "cannot-determine" {
+            return .doubtful(isMember: false, reason: "the set's rules cannot test an expression")
         }
     }
 
@@ -71,31 +75,23 @@ package struct CodeMatcher: Sendable {
         var isRetired: Bool {
             isTwin && editions.contains { $0.concept(code: code).map($0.isActive) == false }
         }
-        if try isMember(code, of: spellings, charge) {
-            guard hasComplement, isRetired else { return .member }
-            return switch try verdict(ofRetired: code, charge) {
-            case .member: .member
-            case .notMember:
-                .doubtful(
-                    isMember: false, reason: "it is retired, and its successors are outside the set"
-                )
-            case .doubtful(_, let reason): .doubtful(isMember: true, reason: reason)
-            }
-        }
+        let meetsRules: Bool = try isMember(code, of: spellings, charge)
+        if meetsRules, !hasComplement { return .member }
         if isRetired { return try verdict(ofRetired: code, charge) }
         // All of dm+d is in SNOMED CT, so dm+d does not lack a concept that only SNOMED CT has.
         var lacking: Canonical?
         for lexicon in selected where spellings.contains(lexicon.about.canonical.url) {
             let member: Member = try lexicon.member(code, charge: charge)
             if case .expression(let expression, let edition) = member.term, member.isInactive {
-                return try verdict(ofRetired: expression, in: edition, charge)
+                return try verdict(ofRetired: expression, in: edition, meetsRules, charge)
             }
             if member.isInactive, isTwin, !editions.isEmpty {
                 return try verdict(ofRetired: member.normalCode, charge)
             }
-            if member.term != nil { return .notMember }
+            if member.term != nil { return meetsRules ? .member : .notMember }
             lacking = lacking ?? lexicon.about.canonical
         }
+        if meetsRules { return .member }
         guard let lacking,
             !(isTwin && editions.contains { $0.system == .snomed && $0.concept(code: code) != nil })
         else { return .notMember }
@@ -114,11 +110,9 @@ package struct CodeMatcher: Sendable {
     private func verdict(ofRetired code: String, _ charge: Charge) throws -> Verdict {
         var (seen, pending): (Set<String>, [String]) = ([code], [code])
         var (reachesMember, reachesOther, ends): (Bool, Bool, Bool) = (false, false, false)
+        // A retired code on the way meets the rules, but perhaps only because it has no parents.
+        var meetsRules: Bool = false
         while let next = pending.popLast() {
-            if next != code, try isMember(next, of: namedTwins, charge) {
-                reachesMember = true
-                continue
-            }
             var (successors, isPlaced): ([String], Bool) = ([], false)
             for edition in editions {
                 guard let concept = edition.concept(code: next) else { continue }
@@ -130,6 +124,13 @@ package struct CodeMatcher: Sendable {
                     isPlaced = true
                 }
             }
+            if try isMember(next, of: namedTwins, charge) {
+                if !hasComplement || successors.isEmpty && isPlaced {
+                    reachesMember = true
+                    continue
+                }
+                meetsRules = true
+            }
             if successors.isEmpty { if isPlaced { reachesOther = true } else { ends = true } }
             pending += successors.filter { seen.insert($0).inserted }
         }
@@ -139,9 +140,13 @@ package struct CodeMatcher: Sendable {
                     isMember: true, reason: "it is retired, and only some of its successors match")
                 : .member
         }
-        guard !reachesOther || ends else { return .notMember }
+        if reachesOther, !ends {
+            guard meetsRules else { return .notMember }
+            return .doubtful(
+                isMember: false, reason: "it is retired, and its successors are outside the set")
+        }
         return .doubtful(
-            isMember: false,
+            isMember: meetsRules,
             reason: seen.count == 1
                 ? "it is retired and has no successor"
                 : "it is retired, and a successor cannot be judged")
@@ -149,14 +154,16 @@ package struct CodeMatcher: Sendable {
 
     /// An expression means no more than its focus, so a focus that leads to a member may too.
     private func verdict(
-        ofRetired expression: ConceptExpression, in edition: Edition, _ charge: Charge
+        ofRetired expression: ConceptExpression, in edition: Edition, _ meetsRules: Bool,
+        _ charge: Charge
     )
         throws -> Verdict
     {
         let mayBeMember: Bool = try expression.focus.contains {
             try !edition.isActive($0) && verdict(ofRetired: edition.code(of: $0), charge).isMember
         }
-        return .doubtful(isMember: mayBeMember, reason: "it refines a retired concept")
+        return .doubtful(
+            isMember: meetsRules || mayBeMember, reason: "it refines a retired concept")
     }
 
     /// Returns all codes that `judge` takes for members, or nil if there are more than `limit` or the rules exclude some.

@@ -106,10 +106,11 @@ struct Composer {
             clause.imports.append(try follow(reference, in: container))
         }
         guard var system = rule.system else {
-            if rule.imports.isEmpty {
+            if rule.imports.isEmpty || rule.listed != nil || !rule.filters.isEmpty {
                 clause.failure = TerminologyError(
                     .invalid, "vs-invalid", at: "ValueSet.compose.\(path)",
-                    "A rule of ValueSet \(container.label) has no system and no value set.")
+                    "A rule of ValueSet \(container.label) has no system, so it must name value sets and nothing else."
+                )
             }
             return clause
         }

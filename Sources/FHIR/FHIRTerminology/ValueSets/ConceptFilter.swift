@@ -23,13 +23,19 @@ struct ConceptFilter: Sendable {
     }
 
     /// The items of a list for `in` and `not-in`.
-    var values: [String] { value.split(separator: ",").map { String($0.drop { $0.isWhitespace }) } }
+    var values: [String] {
+        value.split(separator: ",").map { (item: Substring) -> String in
+            var code: Substring = item.drop { $0.isWhitespace }
+            while code.last?.isWhitespace == true { code.removeLast() }
+            return String(code)
+        }
+    }
 
     private var isOnCode: Bool { property == "concept" || property == "code" }
 
     /// Whether it may select concepts for what they lack. A term in a constraint can make it true in vain.
     var mayNegate: Bool {
-        guard property == "constraint" else {
+        guard property == "constraint" || property == "expression" else {
             return ["is-not-a", "not-in"].contains(operation)
                 || operation == "exists" && value == "false"
         }
@@ -37,7 +43,7 @@ struct ConceptFilter: Sendable {
         return ["minus", "[0"].contains { text.contains($0) }
     }
 
-    /// - Parameter followsHistory: lets a retired code of a hierarchy filter stand for its successors too.
+    /// - Parameter followsHistory: lets a retired code stand for its successors too, unless the filter excludes it.
     func conditions(in lexicon: Lexicon, followsHistory: Bool, charge: Charge) throws -> [Condition]
     {
         let vocabulary: any Vocabulary = lexicon.vocabulary
@@ -52,6 +58,9 @@ struct ConceptFilter: Sendable {
             throw fault(.businessRule, "has the unknown modifier extension \(unknownModifier)")
         }
         guard !value.isEmpty else { throw fault(.invalid, "has no value") }
+        if operation == "exists", Bool(value) == nil {
+            throw fault(.invalid, "takes only true or false")
+        }
         if let own = try vocabulary.condition(
             for: self, followsHistory: followsHistory, charge: charge)
         {
@@ -62,29 +71,31 @@ struct ConceptFilter: Sendable {
             throw .unknownCode(value, in: vocabulary.about.canonical)
         }
         func roots() throws -> [Concept] {
-            guard followsHistory, let edition = (vocabulary as? EditionVocabulary)?.edition else {
-                return [try root()]
-            }
-            return try vocabulary.closure(of: root(), along: edition.successors, charge: charge)
-                .sorted()
+            try vocabulary.widening([root()], followsHistory: followsHistory, charge: charge)
         }
         switch (isOnCode ? "concept" : property, operation) {
         case ("concept", "is-a"): return [.below(try roots())]
         case ("concept", "is-not-a"): return [.not(.below([try root()]))]
         case ("concept", "generalizes"): return [.above(try roots())]
-        case ("concept", "descendent-of"):
-            return [.below(try roots()), .not(.among([try root()]))]
-        case ("concept", "descendent-leaf"):
-            let root: Concept = try root()
-            return [
-                .below([root]),
-                .test { one, _ in one != root && vocabulary.children(of: one).isEmpty },
-            ]
-        case ("concept", "child-of"), ("parent", "="): return [.children(of: try root())]
+        case ("concept", "descendent-of"), ("concept", "descendent-leaf"):
+            let all: [Concept] = try roots()
+            // One successor can be a descendant of another.
+            var tops: Set<Concept> = Set(all)
+            for upper in all {
+                for lower in all where lower != upper {
+                    if try vocabulary.subsumes(upper, lower, charge: charge) { tops.remove(lower) }
+                }
+            }
+            let below: [Condition] = [.below(all), .not(.among(tops))]
+            if operation == "descendent-of" { return below }
+            return below + [Condition.test { one, _ in vocabulary.children(of: one).isEmpty }]
+        case ("concept", "child-of"), ("parent", "="): return [.children(of: try roots())]
         case ("concept", "="), ("concept", "in"), ("concept", "not-in"):
             let codes: [String] = operation == "=" ? [value] : values
-            let named = Condition.among(Set(codes.compactMap(vocabulary.concept)))
-            return [named.negated(if: operation == "not-in")]
+            let named: [Concept] = try vocabulary.widening(
+                codes.compactMap(vocabulary.concept),
+                followsHistory: followsHistory && operation != "not-in", charge: charge)
+            return [Condition.among(Set(named)).negated(if: operation == "not-in")]
         case ("inactive", "=") where Bool(value) != nil:
             return [Condition.active.negated(if: value == "true")]
         default: break

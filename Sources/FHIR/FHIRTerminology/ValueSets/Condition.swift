@@ -5,7 +5,7 @@ indirect enum Condition: Sendable {
     /// The concepts and their descendants.
     case below([Concept])
     case above([Concept])
-    case children(of: Concept)
+    case children(of: [Concept])
     case active
     /// These concepts, and the members of these sets.
     case among(Set<Concept>, referenceSets: [ReferenceSet] = [])
@@ -26,7 +26,7 @@ indirect enum Condition: Sendable {
             try roots.contains { try vocabulary.subsumes($0, concept, charge: charge) }
         case .above(let roots):
             try roots.contains { try vocabulary.subsumes(concept, $0, charge: charge) }
-        case .children(let parent): vocabulary.parents(of: concept).contains(parent)
+        case .children(let roots): vocabulary.parents(of: concept).contains { roots.contains($0) }
         case .active: vocabulary.active.contains(concept)
         case .among(let others, let sets):
             others.contains(concept) || sets.contains { $0.contains(concept) }
@@ -48,10 +48,17 @@ indirect enum Condition: Sendable {
                 return false
             }
         }
+        func meets(_ constraint: ConceptConstraint) throws -> Bool {
+            do {
+                return try constraint.contains(expression, charge: charge)
+            } catch let error as LanguageError {
+                throw TerminologyError(.notSupported, "cannot-determine", "\(error).")
+            }
+        }
         return switch self {
         case .below(let roots): try roots.contains { try subsumes(.init($0), expression) }
         case .above(let roots): try roots.contains { try subsumes(expression, .init($0)) }
-        case .constraint(let constraint): try constraint.contains(expression, charge: charge)
+        case .constraint(let constraint): try meets(constraint)
         case .not(let other): try !other.holds(for: expression, in: edition, charge: charge)
         case .expressions(let areAllowed): areAllowed
         case .active: expression.focus.allSatisfy(edition.isActive)
@@ -76,8 +83,8 @@ indirect enum Condition: Sendable {
                     of: root, along: vocabulary.parents, charge: charge)
                 found.formUnion(ConceptSet(above))
             }
-        case .children(let parent):
-            let children: [Concept] = vocabulary.children(of: parent)
+        case .children(let roots):
+            let children: [Concept] = roots.flatMap { vocabulary.children(of: $0) }
             try charge(children.count)
             found = ConceptSet(children)
         case .active: found = vocabulary.active

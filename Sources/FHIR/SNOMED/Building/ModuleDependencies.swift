@@ -19,16 +19,26 @@ struct ModuleDependencies {
 
     /// Refuses rows that lack a module that another depends on, or have too old a version of it.
     init(_ rows: EditionRows) throws(ReleaseError) {
+        var undated: Int = 0
         for row in rows.members where row.set == SCTID.moduleDependencies && row.state.isActive {
-            guard rows.fields(of: row).map(\.kind) == [.string, .string] else { continue }
+            guard rows.fields(of: row).map(\.kind) == [.string, .string] else {
+                undated += 1
+                continue
+            }
             let times: [Int] = (0..<2).map { (field: Int) -> Int in
                 let text: [UInt8] = rows.strings.texts[Int(rows.value(field, of: row))]
                 return Int(String(decoding: text, as: UTF8.self)) ?? 0
             }
+            if times.contains(where: { $0 < 10_000_000 || $0 > 99_999_999 }) { undated += 1 }
             let source: UInt64 = row.state.module
             dates[source] = max(dates[source] ?? 0, times[0])
             needs[source, default: [:]][row.component] = max(
                 needs[source]?[row.component] ?? 0, times[1])
+        }
+        if undated > 0 {
+            notes.append(
+                "\(undated) module dependencies lack two dates of the form YYYYMMDD, so a package "
+                    + "may be missing or too old")
         }
         if needs.isEmpty {
             for row in rows.concepts {
