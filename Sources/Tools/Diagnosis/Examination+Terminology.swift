@@ -7,7 +7,7 @@ extension Examination {
                 isServing ? .warning : .critical, member.name,
                 "\(member.name) cannot read \(isServing ? "all stored terminology releases" : "the terminology release in use")",
                 action:
-                    "Without that release, searches by meaning fail and EPS cannot recognise controlled drugs. `spinectl terminology list` and the member's log give the cause.",
+                    "Without that release, searches by meaning fail, and EPS refuses orders and releases. `spinectl terminology list` and the member's log give the cause.",
                 .terminology)
         }
     }

@@ -189,6 +189,25 @@ def test_eps_knows_a_controlled_drug_without_its_extension(loaded):
     assert unknown.status == 200 and "dm+d lacks its code" in unknown.text
 
 
+def test_eps_takes_no_order_while_it_cannot_read_dmd(clusters, releases):
+    cluster = clusters.serving(nodes=1)
+    node, = cluster.nodes
+    release, = cluster.json("terminology", "import", releases[0])
+    waiting, held, new, pharmacy = eps_client.new(), eps_client.new(), eps_client.new(), eps_client.pharmacy()
+    eps_client.EPS(node).ok(waiting.order(), held.order(), held.release(pharmacy))
+    cluster.ok("del", "$chunk/", "--prefix", "--keyspace", "terminology")
+    cluster.stop()
+    (node.data / "terminology" / release["id"]).unlink()
+    cluster.serve()
+    eps = eps_client.EPS(node)
+    for message in (new.order(), waiting.release(pharmacy), prescriptions.nominated_release(pharmacy)):
+        refused = eps.send(message)
+        assert refused.status == 503 and "cannot read dm+d" in refused.text, refused.text
+    eps.ok(held.dispense(pharmacy), waiting.cancel())
+    cluster.ok("terminology", "import", releases[0])
+    eps.ok(new.order())
+
+
 def test_all_members_switch_together(clusters, releases):
     cluster = clusters.serving()
     servers = [fhir.Server(node.fhir) for node in cluster.nodes]
@@ -240,7 +259,7 @@ def test_a_release_is_in_backups_on_the_standby_and_is_reverted(clusters, releas
     primary.ok("terminology", "import", releases[1])
     pair.follow()
     eventually("the standby's file", lambda: any(pair.standby.nodes[0].data.glob("terminology/*")))
-    eventually("its health", lambda: "terminology" not in pair.standby.run("doctor").stdout)
+    eventually("its health", lambda: " terminology: " not in pair.standby.run("doctor").stdout)
     clean = moment()
     primary.ok("del", "$", "--prefix", "--keyspace", "terminology")
     server, damaged = fhir.Server(primary.nodes[0].fhir), moment()
@@ -263,6 +282,8 @@ def test_a_notice_keeps_to_the_scopes_and_is_audited(clusters, releases):
     root, operator = cluster.ctl("root"), cluster.ctl("operator")
     importing = ["terminology", "import", releases[0], *cluster.connection]
     cluster.ctl("service").fails(*importing, saying="permission denied")
+    # As an interrupted import leaves it: not yet audited.
+    root.ok("keyspace", "create", "terminology", "--replicas", 1, *cluster.connection)
     root.ok(*importing)
     root.ok("role", "add", "terminologist", *cluster.connection)
     for grant in (["readwrite", "", "--keyspace", "terminology"], ["read", "terminology/", "--keyspace", "system"]):

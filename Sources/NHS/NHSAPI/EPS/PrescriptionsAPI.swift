@@ -162,7 +162,15 @@ final class PrescriptionsAPI: FHIRFacade {
             throw sender.denial(call.message.organisation)
         }
         if action == .prepare { return try await prepare(call, store) }
-        return try await submit(call, store)
+        switch (call.message.content, store.release) {
+        case (.order, .failure(let failure)), (.release, .failure(let failure)):
+            // What has happened already, such as a supply, is still recorded, and so is a cancellation.
+            throw ServiceError(
+                .serviceUnavailable,
+                "This member cannot tell a controlled drug, because it cannot read dm+d: \(failure.diagnostics)"
+            )
+        default: return try await submit(call, store)
+        }
     }
 
     func response(for error: any Error) -> FacadeResponse {

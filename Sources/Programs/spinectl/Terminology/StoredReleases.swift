@@ -38,19 +38,24 @@ struct StoredReleases {
             if creates, !exists {
                 _ = try await system.createKeyspace(
                     ReleaseCatalogue.keyspace, replicas: 3, allowsFewer: true)
-                // A write there changes what searches find.
-                var auditing = Spine_V1_SetAuditingRequest()
-                auditing.keyspace = ReleaseCatalogue.keyspace
-                (auditing.reads, auditing.writes) = (true, true)
-                try await system.changeAccess(MethodPath.Access.setAuditing, auditing)
                 exists = true
             }
             try await connection.run(keyspace: ReleaseCatalogue.keyspace) { [exists] client in
                 var stored = StoredReleases(system: system, client: client)
                 if exists { try await stored.read() }
+                // Until the first release is stored, because an import may have ended after creating the keyspace.
+                if creates, stored.revision == 0 { try await stored.startAuditing() }
                 try await body(&stored)
             }
         }
+    }
+
+    /// A write to the keyspace changes what searches find.
+    private func startAuditing() async throws {
+        var auditing = Spine_V1_SetAuditingRequest()
+        auditing.keyspace = ReleaseCatalogue.keyspace
+        (auditing.reads, auditing.writes) = (true, true)
+        try await system.changeAccess(MethodPath.Access.setAuditing, auditing)
     }
 
     private mutating func read() async throws {
