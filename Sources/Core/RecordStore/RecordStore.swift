@@ -34,6 +34,8 @@ package final class RecordStore: Sendable {
         var isApplying = false
         /// The engine's `applied` row may differ from `state`.
         var isCommitting = false
+        /// `ShardWriter.knownIndexState` at `state`.
+        var indexState: DerivedIndexState??
     }
 
     /// Takes up where the engine's `applied` row of the group stands, or at nothing.
@@ -187,10 +189,10 @@ package final class RecordStore: Sendable {
         _ entries: ArraySlice<LogEntry>, capturing: Bool,
         isLarge: @escaping @Sendable () -> Void = {}, willErase: () -> Void = {}
     ) throws(RecordStoreError) -> (applied: [AppliedEntry], changes: ShardChanges) {
-        let before = shared.withLock { shared in
+        let (before, indexState) = shared.withLock { shared in
             precondition(!shared.isApplying, "two calls of apply at once in group \(group)")
             shared.isApplying = true
-            return shared.state
+            return (shared.state, shared.indexState)
         }
         defer { shared.withLock { $0.isApplying = false } }
         let fresh = entries.drop { $0.index <= before.appliedIndex }
@@ -203,6 +205,7 @@ package final class RecordStore: Sendable {
             counter: KeyCounter(keyCounts, epoch: epoch, view, at: before.appliedIndex),
             state: before, startRevision: startRevision, limits: limits,
             preparedCache: preparedCache, capturing: capturing, isLarge: isLarge)
+        writer.knownIndexState = indexState
         // A put writes up to three rows, and one more for each term.
         writer.pending.reserveCapacity(3 * fresh.count)
         var applied: [AppliedEntry] = []
@@ -232,6 +235,7 @@ package final class RecordStore: Sendable {
         }
         shared.withLock { shared in
             shared.state = writer.state
+            shared.indexState = writer.knownIndexState
             shared.isCommitting = false
             for mark in marks { shared.trail.note(mark) }
         }
@@ -281,6 +285,7 @@ package final class RecordStore: Sendable {
         shared.withLock { shared in
             precondition(!shared.isApplying, "group \(group): a state replaced during apply")
             shared.state = state
+            shared.indexState = .none
             shared.isCommitting = false
             // What was applied here before is no part of it.
             shared.trail = DigestTrail([state.mark])
@@ -305,28 +310,22 @@ package final class RecordStore: Sendable {
         return try makeReaderOfAnyState(once: once)
     }
 
-    /// As `makeReader`, with `isBrief` set. It reads no row, unless a commit overlaps the call.
-    package func makeBriefReader() throws(RecordStoreError) -> RecordReader {
+    /// As `makeReader`, for a request. It reads no row, unless a commit overlaps the call.
+    package func makeQuickReader() throws(RecordStoreError) -> RecordReader {
         let epoch = keyCounts.epoch
         let (index, generation) = shared.withLock { ($0.state.appliedIndex, $0.generation) }
         let view = try storage { () throws(StorageError) in try engine.makeReadView() }
         // If no commit has ended since the first look and none is in flight, the view has the state in memory.
-        let (trust, known): (StateTrust, AppliedState?) = shared.withLock { shared in
-            let isSame =
-                !shared.isCommitting && shared.state.appliedIndex == index
-                && shared.generation == generation
-            return (shared.trust, isSame ? shared.state : nil)
+        let known: (state: AppliedState, index: DerivedIndexState??)? = shared.withLock { shared in
+            guard shared.trust == .trusted, !shared.isCommitting,
+                shared.state.appliedIndex == index, shared.generation == generation
+            else { return nil }
+            return (shared.state, shared.indexState)
         }
-        guard trust == .trusted else { throw .distrusted }
-        guard let known else {
-            var reader = try makeReader()
-            reader.isBrief = true
-            return reader
-        }
-        var reader = RecordReader(
-            view: view, at: known, of: self, generation: generation, epoch: epoch)
-        reader.isBrief = true
-        return reader
+        guard let known else { return try makeReader() }
+        return RecordReader(
+            view: view, at: known.state, indexState: known.index, of: self, generation: generation,
+            epoch: epoch)
     }
 
     func makeReaderOfAnyState(once: Bool = false) throws(RecordStoreError) -> RecordReader {

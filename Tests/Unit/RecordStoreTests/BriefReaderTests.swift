@@ -17,15 +17,14 @@ import Testing
             case 1: try shard.run(.compact(through: shard.store.revision))
             default: try shard.run(put(key, "\(number)"))
             }
-            let (brief, stored) = (try shard.store.makeBriefReader(), try shard.store.makeReader())
-            #expect(brief.isBrief && !stored.isBrief)
+            let (brief, stored) = (try shard.store.makeQuickReader(), try shard.store.makeReader())
             #expect(brief.revision == stored.revision && brief.appliedIndex == stored.appliedIndex)
             #expect(brief.historyFloor == stored.historyFloor)
             #expect(brief.effectDigest == stored.effectDigest)
             #expect(try brief.record(bytes(key)) == stored.record(bytes(key)))
         }
         shard.store.setTrust(.distrusted)
-        #expect(throws: RecordStoreError.distrusted) { try shard.store.makeBriefReader() }
+        #expect(throws: RecordStoreError.distrusted) { try shard.store.makeQuickReader() }
     }
 
     @Test func aCommitThatOverlapsItIsSeenWhollyOrNotAtAll() throws {
@@ -36,7 +35,7 @@ import Testing
             #expect((try? store.apply([next]))?.count == 1)
         }
         @Sendable func read() {
-            let reader: RecordReader? = try? store.makeBriefReader()
+            let reader: RecordReader? = try? store.makeQuickReader()
             let record: Record? = try? reader?.record(bytes("k"))
             #expect(record != nil && record?.modRevision == reader?.revision)
         }

@@ -57,6 +57,40 @@ import Testing
         #expect(try shard.rows(.derived).count == 2)
     }
 
+    @Test(arguments: 1...3 as ClosedRange<UInt64>)
+    func theStateInMemoryIsTheStoredOne(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let shard = try Shard(.fhir)
+        var timesKnown = 0
+        for number in UInt64(1)...100 {
+            let old = try shard.store.makeReader().derivedState()
+            switch Int.random(in: 0..<6, using: &random) {
+            case 0:
+                try shard.run(
+                    .derived(.begin(generation: number, definition: [], replacing: old?.pass ?? 0)))
+            case 1:
+                let advance = DerivedCommand.Advance(from: old?.cursor ?? [], to: [UInt8(number)])
+                try shard.run(.derived(.step(pass: old?.pass ?? 0, entries: [], advance: advance)))
+            case 2: try shard.run(put("plain", "v"))
+            default:
+                try write(shard, "a", ["t\(number)"], generation: old?.generation ?? 0)
+                #expect(try old == nil || listing(shard).hasPrefix("t\(number):a"))
+            }
+            let quick = try shard.store.makeQuickReader()
+            #expect(try quick.derivedState() == shard.store.makeReader().derivedState())
+            if case .some = quick.knownIndexState { timesKnown += 1 }
+        }
+        #expect(timesKnown > 40)
+    }
+
+    @Test func aGroupSnapshotReplacesTheStateInMemory() throws {
+        let (source, target) = (try begun(), try begun())
+        try source.run(.derived(.begin(generation: 8, definition: [], replacing: 1)))
+        try write(target, "a", ["x"])
+        try GroupSnapshotTests.copy(source, to: target)
+        #expect(try target.store.makeQuickReader().derivedState()?.generation == 8)
+    }
+
     @Test func aGroupSnapshotCarriesTheIndex() throws {
         let source = try begun()
         try write(source, "a", ["x", "y"])

@@ -6,14 +6,19 @@ import StorageEngine
 extension RecordReader {
     /// nil if no pass has begun.
     package func derivedState() throws(RecordReadFailure) -> DerivedIndexState? {
-        let state = try read { shard throws(RecordStoreError) in try shard.derivedState() }
+        let state = try read { _ throws(RecordStoreError) in try uncheckedIndexState() }
         remember(packing: state?.packing)
         return state
     }
 
+    private func uncheckedIndexState() throws(RecordStoreError) -> DerivedIndexState? {
+        if let known = knownIndexState { return known }
+        return try uncheckedShard.derivedState()
+    }
+
     func packing() throws(RecordStoreError) -> DerivedIndexState.Packing? {
         if let known = rememberedPacking { return known }
-        let packing = try uncheckedShard.derivedState()?.packing
+        let packing = try uncheckedIndexState()?.packing
         remember(packing: packing)
         return packing
     }

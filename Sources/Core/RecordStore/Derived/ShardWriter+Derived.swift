@@ -88,11 +88,11 @@ extension ShardWriter {
         return .indexed
     }
 
-    /// Reads it once for each entry: it is an old row, so a lookup visits every level.
+    /// It is an old row, so a lookup visits every level.
     func indexState() throws(RecordStoreError) -> DerivedIndexState? {
-        if let known = knownIndexState, known.entry == state.appliedIndex { return known.state }
+        if let known = knownIndexState { return known }
         let index = try shard.derivedState()
-        knownIndexState = (state.appliedIndex, index)
+        knownIndexState = .some(index)
         return index
     }
 
@@ -179,7 +179,7 @@ extension ShardWriter {
     }
 
     func store(_ index: DerivedIndexState) {
-        knownIndexState = (state.appliedIndex, index)
+        knownIndexState = .some(index)
         let row = layout.derived(.state)
         putDerived(row, index.encode(under: row))
     }

@@ -12,6 +12,8 @@ package struct RecordReader: Sendable {
         let engine: any StorageEngine
         let layout: KeyLayout
         var state: AppliedState
+        /// nil if it has to be read.
+        let indexState: DerivedIndexState??
         let counter: KeyCounter
         let preparedCache: PreparedCache
     }
@@ -51,14 +53,15 @@ package struct RecordReader: Sendable {
 
     /// - Parameter epoch: of the store's `keyCounts`, asked for before the view was made.
     init(
-        view: any ReadView, at state: AppliedState, of store: RecordStore, generation: UInt64,
+        view: any ReadView, at state: AppliedState, indexState: DerivedIndexState?? = .none,
+        of store: RecordStore, generation: UInt64,
         epoch: UInt64
     ) {
         let counter = KeyCounter(store.keyCounts, epoch: epoch, view, at: state.appliedIndex)
         shared = SharedSource(
             Source(
                 view: view, engine: store.engine, layout: store.layout, state: state,
-                counter: counter,
+                indexState: indexState, counter: counter,
                 preparedCache: store.preparedCache))
         startRevision = store.startRevision
         self.generation = generation
@@ -72,6 +75,7 @@ package struct RecordReader: Sendable {
     var preparedCache: PreparedCache { shared.source.preparedCache }
     private var state: AppliedState { _read { yield shared.source.state } }
 
+    var knownIndexState: DerivedIndexState?? { shared.source.indexState }
     var rememberedPacking: DerivedIndexState.Packing?? { shared.packing.withLock { $0 } }
 
     /// Saves reading the index's state for each scan of postings.

@@ -10,7 +10,7 @@ extension ShardWriter {
         let cover: TermCover? = new.isEmpty ? nil : TermCover(key: key, in: layout)
         // Terms are supplied only by a command that has read the index's state.
         let entry: [Bytes]? =
-            cover != nil && knownIndexState?.state?.coversTerms == true
+            cover != nil && knownIndexState??.coversTerms == true
             ? suppliedTerms[key]?.terms : nil
         var (o, n) = (0, 0)
         while o < old.count || n < new.count {

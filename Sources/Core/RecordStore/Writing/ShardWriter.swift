@@ -38,8 +38,8 @@ final class ShardWriter {
     /// The derived terms that the command in hand supplies, by key.
     var suppliedTerms: [Bytes: DerivedTerms] = [:]
     var suppliedGeneration: UInt64 = 0
-    /// The derived index's state, as the entry with this index has read or written it.
-    var knownIndexState: (entry: LogIndex, state: DerivedIndexState?)?
+    /// The derived index's state, once it has been read. It lasts through the commands that only write records.
+    var knownIndexState: DerivedIndexState??
     var writeMode = WriteMode.direct
     var rehearsed: [PreparedWrite] = []
     let preparedCache: PreparedCache
@@ -141,6 +141,13 @@ final class ShardWriter {
         _ body: Command.Body, at timestamp: HybridTimestamp
     ) throws(RecordStoreError) -> Result<CommandResult, CommandRefusal> {
         let before = state
+        let keepsIndexState: Bool =
+            switch body {
+            case .operation, .write, .derived(.txn): true
+            default: false
+            }
+        if !keepsIndexState { knownIndexState = .none }
+        defer { if !keepsIndexState { knownIndexState = .none } }
         pending.beginCommand()
         leaseChanges = []
         auditEvents = []

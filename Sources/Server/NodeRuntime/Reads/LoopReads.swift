@@ -71,8 +71,9 @@ final class LoopReads: Sendable {
         }
         var made: RecordReader?
         // A read thread meets any real failure again, and reports it.
-        guard Self.attempt({ made = try? stores[group]?.makeBriefReader() }), let reader = made
+        guard Self.attempt({ made = try? stores[group]?.makeQuickReader() }), var reader = made
         else { return postToPool(waiters, of: group) }
+        reader.isBrief = true
         for waiter in waiters { waiter.serve(with: reader, of: group, in: stores) }
     }
 }

@@ -37,7 +37,7 @@ final class ReadWork: JobBatch {
     private func reader(from stores: KeyspaceRegistry) throws(RecordStoreError) -> RecordReader? {
         if let known = shared.withLock({ $0 }) { return known }
         // Without the lock, since it may wait for the disk. Any reader made after the batch was posted is new enough.
-        let made = try stores[group]?.makeReader()
+        let made = try stores[group]?.makeQuickReader()
         if count > 1 { shared.withLock { $0 = made } }
         return made
     }
