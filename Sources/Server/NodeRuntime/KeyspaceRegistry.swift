@@ -49,7 +49,7 @@ final class KeyspaceRegistry: Sendable, Sequence, ExpressibleByDictionaryLiteral
     }
 
     /// In ascending order, like `values`, `keyspaces` and iteration. None of them includes retired stores.
-    var keys: [GroupID] { state.withLock { $0.stores.keys.sorted() } }
+    var keys: [GroupID] { state.withLock(\.stores).keys.sorted() }
     var values: [RecordStore] { map(\.value) }
     var keyspaces: [KeyspaceID] { values.map(\.keyspace) }
     /// The shards and partitions, in no order.
@@ -59,6 +59,6 @@ final class KeyspaceRegistry: Sendable, Sequence, ExpressibleByDictionaryLiteral
 
     /// Iterates over a copy.
     func makeIterator() -> IndexingIterator<[(key: GroupID, value: RecordStore)]> {
-        state.withLock { $0.stores.sorted { $0.key < $1.key } }.makeIterator()
+        state.withLock(\.stores).sorted { $0.key < $1.key }.makeIterator()
     }
 }

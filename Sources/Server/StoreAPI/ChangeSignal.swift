@@ -72,8 +72,7 @@ package struct ChangeFollower {
     private let interval: Duration
     private var seen: UInt64
 
-    /// - Parameter interval: the least time from the end of one round to the start of the next. With auditing on,
-    ///   keyspace `system` changes many times a second.
+    /// - Parameter interval: the least time from the end of one round to the start of the next.
     package init(_ signal: ChangeSignal, atMostEvery interval: Duration) {
         self.signal = signal
         self.interval = interval

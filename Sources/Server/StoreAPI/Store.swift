@@ -35,7 +35,7 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
     /// False while this member's replica is damaged or differs from the others.
     func isTrusted(_ keyspace: KeyspaceID) -> Bool
     /// Notified when the revision or the leader of keyspace `system`, the cluster level, a member's offered level, a
-    /// placement, or the set of replicas that this member serves may have changed.
+    /// placement, or the set of replicas that this member serves may have changed. A block of the audit log is no such change.
     var changes: ChangeSignal { get }
     /// Notified when this member applies an entry of the keyspace, starts or stops leading it or loses its replica, and
     /// when the cluster level changes. Ask for it again before each wait.

@@ -92,6 +92,23 @@ import Threading
         #expect(signal.count == 1)
     }
 
+    @Test func aNodeDoesNotAnnounceEachAuditBlock() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let store = NodeStore(try #require(cluster.running["n1"]?.node))
+            let context = RequestContext(
+                HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
+            let seen = store.changes.count
+            for number in 0..<200 {
+                let put = PutRequest(key: Array("audit/block/\(number)".utf8), value: [])
+                _ = try await store.submit(
+                    .operation(.txn(TxnRequest(success: [.put(put)]))), context
+                ).get()
+            }
+            // The placements are still read now and then.
+            #expect(store.changes.count - seen < 150)
+        }
+    }
+
     @Test func aNodeAnnouncesAWriteToKeyspaceSystem() async throws {
         try await TestCluster.with(nodes: 1) { cluster in
             let store = NodeStore(try #require(cluster.running["n1"]?.node))

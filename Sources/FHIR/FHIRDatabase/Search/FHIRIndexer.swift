@@ -57,6 +57,7 @@ package struct FHIRIndexer: Sendable {
         defer { report(verification: nil) }
         defer { report(flaws: nil) }
         defer { report(hasClosedCopy: false) }
+        var pace = BusyPace()
         while !Task.isCancelled {
             let status = records.status
             // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
@@ -64,11 +65,11 @@ package struct FHIRIndexer: Sendable {
             let pause = await pauseAfterStep()
             (held, reviewed) = marks.found.withLock { ($0.ofRecovery ? 1 : 0, $0.ofReview ? 1 : 0) }
             if let pause {
+                pace.reset()
                 try? await Task.sleep(for: pause)
             } else {
-                await SharedPoller.background.wait {
-                    records.status != status
-                        || lease?.latest(db, ageMax: Self.definitionInterval) !== definitions
+                await pace.wait(for: records, toLeave: status) {
+                    lease?.latest(db, ageMax: Self.definitionInterval) !== definitions
                 }
             }
         }

@@ -64,3 +64,33 @@ package final class SharedPoller: Sendable {
         return !waiters.isEmpty
     }
 }
+
+/// Slows a background loop that keeps finding nothing to do in a base that keeps changing.
+package struct BusyPace {
+    /// Of `Ticker.period` each.
+    private static let quickRoundsMax: Int = 8
+    private static let slowInterval: Duration = .milliseconds(900)
+
+    private var quickRounds: Int = 0
+
+    package init() {}
+
+    /// Call it after a round that found work.
+    package mutating func reset() { quickRounds = 0 }
+
+    /// Waits until the base has changed, or `isReady`. A change of the leader is never delayed.
+    package mutating func wait(
+        for records: any RecordService, toLeave seen: RecordServiceStatus,
+        or isReady: @escaping @Sendable () -> Bool
+    ) async {
+        let start: ContinuousClock.Instant = .now
+        let earliest: ContinuousClock.Instant =
+            quickRounds < Self.quickRoundsMax ? start : start + Self.slowInterval
+        await SharedPoller.background.wait {
+            let status: RecordServiceStatus = records.status
+            return isReady() || status.ledTerm != seen.ledTerm || status != seen && .now >= earliest
+        }
+        let quiet: Duration = ContinuousClock.now - max(start, earliest)
+        quickRounds = quiet > Ticker.period * 2 ? 0 : quickRounds + 1
+    }
+}

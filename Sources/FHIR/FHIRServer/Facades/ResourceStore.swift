@@ -204,8 +204,9 @@ package struct ResourceStore: Sendable {
         let items: [QueryItem] =
             parameters.map { QueryItem(name: $0.name, value: $0.value) }
             + (page.map { [QueryItem(name: "_page", value: $0)] } ?? [])
-        let found = try await service.db.acting(for: service.access).search(
-            SearchsetRequest(.type(type), items, base: base, service.limits))
+        var request = try SearchsetRequest(.type(type), items, base: base, service.limits)
+        request.isBrief = FHIRContext.isOnLoop
+        let found = try await service.db.acting(for: service.access).search(request)
         found.notices.forEach(warnInBody)
         warnings.add(found.marks)
         return (found.matches.map(SealedResource.init), found.next)

@@ -33,6 +33,7 @@ package struct SubscriptionDispatcher: Sendable {
     package func run() async {
         var workers: [String: Task<Void, Never>] = [:]
         let records = replica.records
+        var pace = BusyPace()
         while !Task.isCancelled {
             let status = records.status
             let ids = status.isLeader ? await list() : []
@@ -42,7 +43,7 @@ package struct SubscriptionDispatcher: Sendable {
                 }
                 for id in ids where workers[id] == nil { workers[id] = Task { await serve(id) } }
             }
-            await SharedPoller.background.wait { ids == nil || records.status != status }
+            await pace.wait(for: records, toLeave: status) { ids == nil }
         }
         for worker in workers.values { worker.cancel() }
         for worker in workers.values { await worker.value }

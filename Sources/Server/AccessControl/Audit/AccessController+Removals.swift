@@ -14,7 +14,8 @@ extension AccessController {
     func watchRemovals() async {
         // Each member's last probe as of the previous round. An old value only widens the gap.
         var heard: [NodeID: UTCTime?] = [:]
-        var changes = ChangeFollower(store.changes, atMostEvery: .seconds(1))
+        // Audit blocks must start a round too, because they are what a gap would lack.
+        var changes = ChangeFollower(store.progress(of: .system), atMostEvery: .seconds(1))
         var isPending = true
         while await changes.next(isPending: isPending) {
             isPending = true

@@ -317,13 +317,27 @@ final class Applier: Sendable {
             }
             metrics.engineCommit.observe(nanoseconds: monotonicNanoseconds() - start)
             completions.applyStarts.withLock { $0[group] = start }
-            answer(applied, of: group, store)
+            answer(
+                applied, of: group, store,
+                isNews: group == .system && !rest.allSatisfy(Self.appendsAuditBlock))
             rest = rest.drop { $0.index <= store.appliedIndex }
         }
         return true
     }
 
-    private func answer(_ applied: [AppliedEntry], of group: GroupID, _ store: RecordStore) {
+    /// Each member appends several a second under load, and no background loop needs to hear of them
+    /// (docs/formats/access.md).
+    private static func appendsAuditBlock(_ entry: LogEntry) -> Bool {
+        guard case .command(let bytes) = entry.payload,
+            case .operation(.txn(let txn))? = (try? Command(decoding: bytes))?.body,
+            case .put(let put)? = txn.success.first
+        else { return false }
+        return put.key.starts(with: "audit/block/".utf8)
+    }
+
+    private func answer(
+        _ applied: [AppliedEntry], of group: GroupID, _ store: RecordStore, isNews: Bool
+    ) {
         // Before anybody is answered: a keep-alive may follow a grant at once.
         let leaseChanges = applied.flatMap(\.leaseChanges)
         if !leaseChanges.isEmpty { leases.postRegardless(.changed(group, leaseChanges)) }
@@ -350,6 +364,7 @@ final class Applier: Sendable {
                     group: group, through: store.appliedIndex, term: store.appliedTerm,
                     sequences: sequences,
                     newestStamp: store.newestTimestamp.microseconds &+ 1)))
+        if isNews { consensus.postSilently(.systemChanged) }
         takeTurn()
     }
 }

@@ -64,7 +64,6 @@ final class PlacementManager: NodeComponent {
             timer = Task { [keeper] in
                 if await Ticker.sleep(about: pause) { keeper.wake() }
             }
-            // With auditing on, group 0 changes many times a second.
             earliest = .now + Self.busyInterval / 2
         }
         timer?.cancel()

@@ -146,7 +146,7 @@ final class ConsensusLoop: TurnTaking {
             // Perhaps of a snapshot of which consensus was not told.
             if quarantined.contains(report.group) { return }
             multi.applied(report)
-            if report.group == .system { environment.membershipChanged() }
+        case .systemChanged: environment.membershipChanged()
         case .fetched(let group, let entries): multi.fetched(group, entries)
         case .transfer(let group, let transfer): begin(transfer, of: group)
         case .wakeDeadline(let group, let time): setWakeDeadline(group, time)

@@ -16,6 +16,8 @@ enum NodeEvent: Sendable {
     /// The log holds these durably, and everything of lower tickets.
     case durable([InGroup<AppendTicket>])
     case applied(AppliedReport)
+    /// Group 0 has applied something that its followers must look at.
+    case systemChanged
     case fetched(GroupID, FetchedEntries)
     /// The leader of the group is to hand over.
     case transfer(GroupID, LeaderTransfer)
