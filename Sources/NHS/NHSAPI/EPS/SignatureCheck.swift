@@ -6,6 +6,8 @@ import FHIRServer
 import JSON
 import NHSRecords
 import NHSStore
+import Primitives
+import RecordModel
 import Synchronization
 
 /// The verdict on a stored order's signature. It is never stored, because trust can change between two releases.
@@ -23,6 +25,20 @@ struct SignatureCheck: Sendable {
             "display": .string(warnings.joined(separator: ". ")),
         ]
         return order.with("meta", meta.with("tag", items: meta.items("tag") + [tag]))
+    }
+}
+
+/// Whether stored orders verify, for the reviews of one moment.
+final class KnownSignatures: Sendable {
+    private let known = Mutex<[Bytes: (version: Revision, isValid: Bool)]>([:])
+
+    func isValid(_ order: SealedResource, _ verify: () -> Bool) -> Bool {
+        if let found = known.withLock({ $0[order.key] }), found.version == order.version {
+            return found.isValid
+        }
+        let isValid: Bool = verify()
+        known.withLock { $0[order.key] = (order.version, isValid) }
+        return isValid
     }
 }
 
@@ -143,15 +159,19 @@ extension EPSSettings {
     /// Why the release of a prescription would be refused, or its holder could not download it again; nil if not.
     func obstacle(
         to prescription: Prescription, _ order: StoredMessage, _ patient: ResolvedPatient,
-        at now: Int64, _ store: ResourceStore
+        at now: Int64, _ store: ResourceStore, _ known: KnownSignatures
     ) -> PrescriptionException.Cause? {
         var settings: EPSSettings = self
         // The lists must go on while this member lacks the revocations.
         if (try? revocations()) == nil { settings.signatures = SignatureState() }
-        guard
-            case .success? = try? order.signatureVerdict(
-                for: prescription, settings, at: now, isCounted: false)
-        else { return .signature }
+        let isValid: Bool = known.isValid(order.resource) {
+            guard
+                case .success? = try? order.signatureVerdict(
+                    for: prescription, settings, at: now, isCounted: false)
+            else { return false }
+            return true
+        }
+        guard isValid else { return .signature }
         guard prescription.currentIssue(at: now).status.isWaiting else { return nil }
         if store.mismatch(in: order, of: prescription, patient, self) != nil {
             return .patientMismatch

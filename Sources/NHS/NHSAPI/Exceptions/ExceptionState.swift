@@ -88,14 +88,17 @@ extension ResourceStore {
     }
 
     /// In the order of the IDs.
-    func reviews(of ids: [PrescriptionID], by standard: ExceptionStandard) async throws
+    func reviews(
+        of ids: [PrescriptionID], by standard: ExceptionStandard,
+        knowing known: KnownSignatures = KnownSignatures()
+    ) async throws
         -> [PrescriptionReview]
     {
         var obstacle: PrescriptionReview.Obstacle?
         if standard.withRules, let settings = serviceCaller.serviceSettings as? EPSSettings,
             !settings.isSandbox || settings.authorities != nil || !settings.refused.isEmpty
         {
-            obstacle = { settings.obstacle(to: $0, $1, $2, at: standard.now, self) }
+            obstacle = { settings.obstacle(to: $0, $1, $2, at: standard.now, self, known) }
         }
         return try await PrescriptionReview.all(ids, by: standard, obstacle, self)
     }

@@ -30,8 +30,9 @@ struct ExceptionWriter {
         var writes: [Operation] = (rows[nil] ?? []).map {
             .deleteRange(DeleteRangeRequest(range: .key($0)))
         }
+        let signatures = KnownSignatures()
         for round in 0..<ResourceStore.attemptsMax {
-            let reviews = try await store.reviews(of: rest, by: standard)
+            let reviews = try await store.reviews(of: rest, by: standard, knowing: signatures)
             rest = []
             for review in reviews {
                 if round == 0, moving != .none,
