@@ -176,16 +176,16 @@ package struct Database: Sendable {
     ///
     /// - Parameters:
     ///   - permissions: the view shows only the resources on which the caller has these.
-    ///   - isOptimistic: as in `ViewOptions`.
+    ///   - isOptimistic: as in `ViewOptions`, like `isBrief`.
     package func withView<Value: Sendable>(
         base: String = "", linearizable: Bool = true, for permissions: SMARTPermissions = .search,
-        hints: ReadHints = ReadHints(), isOptimistic: Bool = false,
+        hints: ReadHints = ReadHints(), isOptimistic: Bool = false, isBrief: Bool = false,
         _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Value {
         try await ViewRunner(self).run(
             ViewOptions(
                 base: base, isLinearizable: linearizable, permissions: permissions, hints: hints,
-                isOptimistic: isOptimistic),
+                isBrief: isBrief, isOptimistic: isOptimistic),
             body
         ).value
     }

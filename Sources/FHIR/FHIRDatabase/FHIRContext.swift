@@ -51,3 +51,8 @@ extension RequestTrace {
 extension RequestAccount {
     package static var current: RequestAccount? { FHIRContext.current?.values.account }
 }
+
+extension FHIRContext {
+    /// Whether this task runs on its connection's event loop, which a request with much to parse has left.
+    package static var isOnLoop: Bool { current?.values.loop?.inEventLoop == true }
+}

@@ -367,7 +367,8 @@ package final class RequestAudit: Sendable {
         guard admission.auditsWrites, admission.auditsReads, clues.allSatisfy(\.needsLookup) else {
             return nil
         }
-        return try? await db.withView(linearizable: false) { [referrers = noted.referrers] in
+        return try? await db.withView(linearizable: false, isBrief: FHIRContext.isOnLoop) {
+            [referrers = noted.referrers] in
             try $0.patientRecords.patients(fromEach: clues, knowing: referrers)
         }
     }
@@ -401,7 +402,9 @@ package final class RequestAudit: Sendable {
         } else if clues.needsLookup {
             do throws(FHIRFailure) {
                 // This node has applied all that the request has read or written.
-                let found = try await db.withView(linearizable: false) {
+                let found = try await db.withView(
+                    linearizable: false, isBrief: FHIRContext.isOnLoop
+                ) {
                     try $0.patientRecords.patients(from: clues, knowing: referrers)
                 }
                 (event.patients, event.omission, owners) = (found.ids, found.omission, found.owners)

@@ -141,7 +141,9 @@ struct IdentityCall: PartitionCall {
         -> RegistryReads.Known
     {
         // One moment of all partitions would need their leaders. Each that has one is still read linearizably.
-        try await db.withView(linearizable: !db.usesWitness, isOptimistic: true) { view in
+        try await db.withView(
+            linearizable: !db.usesWitness, isOptimistic: true, isBrief: FHIRContext.isOnLoop
+        ) { view in
             try view.patientRecords.completeProbe(among: numbers)
             return try numbers.reduce(into: RegistryReads.Known()) { known, number in
                 var identity = try view.patientRecords.identity(ofPatient: number)
@@ -190,7 +192,7 @@ extension Database {
     /// What the registry knows of a number; nil if it does not hold it.
     package func identity(of number: String) async throws(FHIRFailure) -> PatientIdentity? {
         guard let registry = RemoteRegistry(self) else {
-            return try await withView(isOptimistic: true) {
+            return try await withView(isOptimistic: true, isBrief: FHIRContext.isOnLoop) {
                 try $0.patientRecords.identity(ofNumber: number)
             }
         }

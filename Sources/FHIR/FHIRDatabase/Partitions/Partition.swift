@@ -38,11 +38,11 @@ package struct Partition: Sendable {
     package func withView<Value: Sendable>(
         base: String = "", at revision: Revision? = nil, linearizable: Bool = true,
         for permissions: SMARTPermissions = .search, isOptimistic: Bool = false,
-        _ body: @escaping @Sendable (SearchView) throws -> Value
+        isBrief: Bool = false, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Value {
         let options = ViewOptions(
             base: base, revision: revision, isLinearizable: linearizable, permissions: permissions,
-            isOptimistic: isOptimistic)
+            isBrief: isBrief, isOptimistic: isOptimistic)
         return try await ViewRunner(self).run(options, body).value
     }
 
@@ -112,11 +112,9 @@ package struct Partition: Sendable {
     /// The server's own records are sent with their empty terms. Each would otherwise cost a step of the indexer, and
     /// leave a tombstone in the range of unindexed records, which searches scan.
     package func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
-        let putsOwnRecord: Bool = txn.success.contains { operation in
-            guard case .put(let put) = operation else { return false }
-            return ResourceKey(put.key) == nil
+        guard txn.termedPuts.contains(where: { ResourceKey($0.key) == nil }) else {
+            return try await execute(part: .txn(txn))
         }
-        guard putsOwnRecord else { return try await execute(part: .txn(txn)) }
         return try await withTerms(txn, guards: [], filings: [:], execute(part:))
     }
 
@@ -160,16 +158,13 @@ package struct Partition: Sendable {
                 .indexed(txn, generation: definition.generation, terms: terms, guards: guards))
         }
         var terms: [DerivedTerms] = []
-        func add(_ operation: Operation) throws(FHIRFailure) {
-            if case .txn(let nested) = operation { for inner in nested.success { try add(inner) } }
-            guard case .put(let put) = operation else { return }
+        for put in txn.termedPuts {
             let filing: Filing? = filings[put.key]
             let tree: JSONObject? =
                 filing?.tree
                 ?? ResourceKey(put.key).flatMap { _ in try? JSONParser.parse(put.value).object }
             terms.append(try definition.terms(ofWritten: tree, key: put.key, filing))
         }
-        for operation in txn.success { try add(operation) }
         do {
             return try await send(terms)
         } catch  where error.kind == .oversized {
@@ -225,5 +220,19 @@ package struct Partition: Sendable {
             )
         }
     }
+}
 
+extension TxnRequest {
+    /// The puts that can be sent with terms, also those of nested transactions. A key has one list of terms, so a failure
+    /// branch gives only the server's own records, whose list is empty.
+    fileprivate var termedPuts: [PutRequest] {
+        func puts(in operation: Operation) -> [PutRequest] {
+            switch operation {
+            case .put(let put): [put]
+            case .txn(let nested): nested.termedPuts
+            default: []
+            }
+        }
+        return success.flatMap(puts) + failure.flatMap(puts).filter { ResourceKey($0.key) == nil }
+    }
 }

@@ -33,7 +33,8 @@ struct SearchPager: Sendable {
             ).value.page
         }
         return try await db.replica.withView(
-            base: asked.base, at: position?.revisions[PartitionLayout.first], isOptimistic: true
+            base: asked.base, at: position?.revisions[PartitionLayout.first], isOptimistic: true,
+            isBrief: asked.isBrief
         ) { view in
             var page = try SearchPager(asked, from: position, in: db).page(in: view)
             if let probe {

@@ -20,6 +20,8 @@ package struct SearchsetRequest: Sendable {
     /// Unknown parameters are refused.
     package var isStrict = true
     package var explains = false
+    /// As in `ViewOptions`. Only for criteria that the server has chosen, since parsing has no budget.
+    package var isBrief: Bool = false
     /// Whether the audit entry names a patient whatever the matches are.
     package var namesPatient: @Sendable () -> Bool = { true }
     package var paging: Paging

@@ -17,6 +17,13 @@ extension TestBases {
         var keepers = groups.map {
             ExceptionKeeper(records: $0, settings: $1.database, saveInterval: .zero)
         }
+        func unindexed() throws -> Set<String> {
+            let keys = try groups.flatMap {
+                try $0.0.reader().unindexedKeys(prefix: ExceptionKey.prefix, limit: .max)
+            }
+            return Set(keys.map { String(decoding: $0, as: UTF8.self) })
+        }
+        let planted = try unindexed()
         var busy: [String] = []
         for _ in 0..<200 {
             busy = []
@@ -34,6 +41,8 @@ extension TestBases {
                 let key = String(decoding: last?.key ?? [], as: UTF8.self)
                 busy.append("group \(index) wrote \(key)")
             }
+            // Each would cost a step of the indexer, and leave a tombstone that searches step over.
+            #expect(try unindexed().subtracting(planted) == [])
             if busy.isEmpty { return }
         }
         Issue.record("the keepers of exceptions never wait: \(busy)")
