@@ -113,6 +113,9 @@ class Figures:
                   (large["cpu_us"], figure(peers, "postgresql.cpu_us")), Target(national_report.POSTGRESQL_RATIO_MAX)),
             Ratio("CPU of a saturated PDS read ÷ nginx's", "µs", (figure(peers, "nginx.spined_cpu_us"), figure(peers, "nginx.cpu_us")),
                   Target(national_report.NGINX_RATIO_MAX)),
+            *(Ratio(f"CPU of a {kind} ÷ that of {name}", "µs", (figure(large, ours), line[phase]["cpu_us"]), Target(national_report.BEFORE_RATIO_MAX))
+              for name, line in earlier.items() if "steady" in line
+              for kind, ours, phase in (("request", "cpu_us", "steady"), ("saturated request", "saturated.cpu_us", "saturated"))),
             *(Ratio(f"Highest national rate ÷ that of {name}", "a second", (large["highest"]["rate"] or 0, line["rate"]))
               for name, line in earlier.items()),
             *(Ratio(f"Saturated rate ÷ that of {name}", "a second", (figure(large, "saturated.rate"), line["saturated"]["rate"]))

@@ -76,7 +76,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
                         help=f"of each round of the steady phase ({PLAN.steady}; quick: {QUICK_PLAN.steady})")
     parser.add_argument("--seed", type=int, default=1, help="of the population and the requests (1)")
     parser.add_argument("--before", type=Path, metavar="DIR",
-                        help="a directory with another spined and spinectl: compare the saturated and the highest rate")
+                        help="a directory with another spined and spinectl: compare the CPU of a request and the rates")
     parser.add_argument("--nginx", type=Path, metavar="PROGRAM", help="compare the CPU of a saturated PDS read with this nginx's")
     parser.add_argument("--no-postgresql", action="store_true", help="leave out the comparison with PostgreSQL")
     parser.add_argument("--profile", action="store_true",
@@ -142,7 +142,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
         large["highest"] = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
         large["cores_used_by_others"] = max(each["cores_used_by_others"] for each in (large, *large["highest"]["steps"]))
         if options.before:
-            say(f"The saturated and the highest rate of {options.before}")
+            say(f"The programs in {options.before}")
             try:
                 peers["before"] = measure_before(NationalCluster(folder / "before", options.before.resolve()), plan, subjects[-1])
             except (ClusterError, OSError) as error:
@@ -209,7 +209,7 @@ def measure_saturated(plan: Plan, subjects: list[Subject]) -> list[Figures]:
 
 
 def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figures:
-    """The saturated and the highest rate of other programs with the same patients and layout. `ours` is stopped meanwhile,
+    """The steady phase, the saturated and the highest rate of other programs with the same patients and layout. `ours` is stopped meanwhile,
     so that both have the same idle neighbours."""
     subject = Subject(cluster, National(ours.workload.people, ours.workload.size, cluster.tokens, cluster.prescribers),
                       lambda: cluster.cpu() + ours.all_servers_cpu())
@@ -220,7 +220,7 @@ def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figur
         subject.steady = [subject.measure_mix(plan.rate, plan.lead_in, plan.steady) for _ in range(plan.rounds)]
         [saturated] = measure_saturated(plan, [subject])
         highest = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
-        return highest | {"version": version, "saturated": saturated,
+        return highest | {"version": version, "steady": summary(subject.steady), "saturated": saturated,
                           "cores_used_by_others": max(each["cores_used_by_others"] for each in (saturated, *highest["steps"]))}
     finally:
         cluster.kill()

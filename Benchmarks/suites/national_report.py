@@ -8,7 +8,7 @@ from .national_requests import MIX
 from .results import Results, print_bars, ratio, table
 
 # The targets, which the published page shares.
-POSTGRESQL_RATIO_MAX, NGINX_RATIO_MAX, GROWTH_MAX = 2.5, 8, 1.2
+POSTGRESQL_RATIO_MAX, NGINX_RATIO_MAX, GROWTH_MAX, BEFORE_RATIO_MAX = 2.5, 8, 1.2, 0.65
 ROWS = {
     "server CPU per request, all members, µs": "cpu_us",
     "p50, ms": "p50_ms",
@@ -70,6 +70,8 @@ def report(results: Results, sizes: Sequence[Figures], peers: dict[str, Figures]
         print(f"A saturated PDS read costs {nginx['spined_cpu_us']:,.0f} µs of CPU, and nginx sends its bytes for {nginx['cpu_us']:,.0f} µs.\n")
     print_bars([("CPU of a request over PostgreSQL's storage work", ratio(large["cpu_us"], peer.get("cpu_us", 0)), "<=", POSTGRESQL_RATIO_MAX),
                 ("CPU of a saturated PDS read over nginx's", ratio(nginx.get("spined_cpu_us", 0), nginx.get("cpu_us", 0)), "<=", NGINX_RATIO_MAX),
+                *((f"CPU of a {name} over that of --before", ratio(ours["cpu_us"], before[phase]["cpu_us"]), "<=", BEFORE_RATIO_MAX)
+                  for name, ours, phase in (("request", large, "steady"), ("saturated request", large["saturated"], "saturated")) if before),
                 (f"CPU of a request at {large['patients'] / small['patients']:g} times the population",
                  ratio(large["cpu_us"], small["cpu_us"]), "<=", GROWTH_MAX),
                 ("the same when saturated", ratio(large["saturated"]["cpu_us"], small["saturated"]["cpu_us"]), "<=", GROWTH_MAX)])

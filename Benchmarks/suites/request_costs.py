@@ -28,7 +28,9 @@ from .national_requests import National
 from .progress import say
 from .spine_requests import Request, Workload, checked
 
-PLAIN = {"get": "get", "put": "put", "pds-read": "PDS read", "pds-search": "PDS search", "eps-release": "EPS release"}
+# In the order of their runs. All requests are built beforehand, so no read may be built before an update that it precedes.
+PLAIN = {"get": "get", "put": "put", "pds-read": "PDS read", "pds-search": "PDS search", "eps-release": "EPS release",
+         "eps-order": "EPS order", "pds-update": "PDS update"}
 SECURED = {f"secured-{kind}": request for kind, request in PLAIN.items()}
 KINDS = PLAIN | SECURED
 KEY_VALUE = {"get", "put"}
@@ -166,7 +168,7 @@ class Server:
                     self.secured.control_access(self.root, client)
                 for key in range(REQUESTS if KEY_VALUE & {KINDS[kind] for kind in kinds} else 0):
                     client.put(b"%d" % key, bytes(256), SECONDS_MAX)
-                runs = {kind: [self._prepare(KINDS[kind], count, client) for count in (WARM_UP, REQUESTS)] for kind in kinds}
+                runs = {kind: self._prepare(KINDS[kind], client) for kind in kinds}
                 counts = {}
                 with self._timers_held():
                     for kind in kinds:
@@ -212,13 +214,17 @@ class Server:
             yield number
             wait_until("the server's threads sleep", lambda: set(self._of_threads("State").values()) <= {"S", "Z"}, SECONDS_MAX, pause=0.001)
 
-    def _prepare(self, kind: str, count: int, client: etcd.Client) -> Callable[[], object]:
-        if kind == "put":
-            return lambda: [client.put(b"%d" % key, bytes(256), SECONDS_MAX) for key in self._paced(count)]
-        if kind == "get":
-            return lambda: [client.get(b"%d" % key, SECONDS_MAX)["kvs"][0] for key in self._paced(count)]
-        requests = self.workload.phase([kind] * count, self._send)
-        return lambda: self._send(requests)
+    def _prepare(self, kind: str, client: etcd.Client) -> list[Callable[[], object]]:
+        """The warm-up and the counted run."""
+        def call(count: int) -> object:
+            return [client.put(b"%d" % key, bytes(256), SECONDS_MAX) if kind == "put" else client.get(b"%d" % key, SECONDS_MAX)["kvs"][0]
+                    for key in self._paced(count)]
+
+        if kind in KEY_VALUE:
+            return [lambda: call(WARM_UP), lambda: call(REQUESTS)]
+        # One phase updates no patient twice.
+        requests = self.workload.phase([kind] * (WARM_UP + REQUESTS), self._send)
+        return [lambda: self._send(requests[:WARM_UP]), lambda: self._send(requests[WARM_UP:])]
 
     def _connect(self) -> http_load.Connection:
         return http_load.Connection(self.node.fhir_port, self.tls)
@@ -298,7 +304,7 @@ def measure(folder: Path, spined: Path, kinds: Sequence[str], wanted: Sequence[s
     subprocess.run(["strip", "--strip-debug", "-o", folder / "spined", spined], check=True)
     found: dict[str, Counts] = {kind: {} for kind in kinds}
     for name, is_secured in itertools.product((name for name in SERVERS if name in wanted), (False, True)):
-        if not (chosen := [kind for kind in kinds if (kind in SECURED) == is_secured]):
+        if not (chosen := [kind for kind in KINDS if kind in kinds and (kind in SECURED) == is_secured]):
             continue
         say(f"Counting the {name} of {', '.join(chosen)}")
         server = SERVERS[name](folder / (f"secured-{name}" if is_secured else name), folder / "spined", is_secured)
