@@ -6,6 +6,8 @@ extension RaftGroup {
     /// missing.
     package mutating func started() -> Effects {
         beginRegistration()
+        // The only voter has no leader to wait for.
+        if mayCampaign, otherVoters.isEmpty, standing == .trusted { electionWait = 1 }
         if standing != .quarantined {
             askForEntries()
             snapshotsTicked()

@@ -13,6 +13,15 @@ import Testing
                 VoteRequest(lastIndex: LogIndex(lastIndex), lastTerm: Term(lastTerm))))
     }
 
+    @Test(arguments: [1, 3]) func onlyASoleVoterCampaignsAtItsFirstTick(voters: Int) {
+        let cluster = Cluster(voters)
+        cluster.settle()
+        cluster.tick(1)
+        cluster.settle()
+        #expect(cluster.leaders == (voters == 1 ? [1] : []))
+        #expect(cluster.checker.violations == [])
+    }
+
     /// "Each candidate would vote for itself" (thesis §3.4): with one of three lost, neither would win.
     @Test func ofTwoThatCampaignAtOnceOneWins() {
         let cluster = Cluster(3)
