@@ -126,7 +126,11 @@ final class PlacementManager: NodeComponent {
             membership.roster.learn(records)
             host.follow(records)
             let before = announced.withLock { exchange(&$0, with: records.revision) }
-            if before != records.revision { board.changes.notify() }
+            if before != records.revision {
+                // Under load this also repeats a drain's handovers, which skip a voter that lags.
+                membership.keeper.wake()
+                board.changes.notify()
+            }
             return records
         }
     }
