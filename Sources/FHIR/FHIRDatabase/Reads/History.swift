@@ -116,16 +116,20 @@ package struct History: Sendable {
         func firstRevision(_ time: Int64) throws -> Revision {
             try reader.firstRevision(notBefore: UInt64(max(0, time)))
         }
-        let boundary = try filter.currentFrom.map {
+        let boundary: Revision? = try filter.currentFrom.map {
             try view.endOfRevisions(before: UInt64(max(0, $0)))
+        }
+        /// Whether the version was written before the interval of `_at` began.
+        func precedesInterval(_ version: RecordVersion) -> Bool {
+            guard let boundary, let time = filter.currentFrom else { return false }
+            return version.timestamp.microseconds < time && version.modRevision < boundary
         }
         func passes(_ version: RecordVersion) throws -> Bool {
             guard filter.written.contains(Int64(version.timestamp.microseconds)) else {
                 return false
             }
             guard try view.confinement == nil || view.shows(version) else { return false }
-            guard var below = boundary, let time = filter.currentFrom,
-                version.timestamp.microseconds < time, version.modRevision < below
+            guard precedesInterval(version), var below = boundary, let time = filter.currentFrom
             else { return true }
             // Below a late revision there may be versions from after the time.
             while let last = try reader.history(of: version.key, limit: 1, before: below).first {
@@ -145,16 +149,40 @@ package struct History: Sendable {
             if view.screen != nil, let newest = try view.lastVersion(of: key) {
                 _ = try db.disclosed(newest, in: view)
             }
-            var below = before?.revision
-            while let version = try reader.history(
-                of: key, limit: 1, before: below
-            ).first {
+            // A key's timestamps never fall as its revisions rise. A late version's key was locked until it was
+            // applied, and a restore refuses rows in any other order.
+            func isTooNew(_ version: RecordVersion) -> Bool {
+                Int64(version.timestamp.microseconds) >= filter.written.upperBound
+            }
+            var below: Revision? = before?.revision
+            // No version below this revision is too new.
+            var low: Revision = .none
+            while let version = try reader.history(of: key, limit: 1, before: below).first {
                 below = version.modRevision
                 steps += SearchLimits.resourceWork
+                // The binary search takes one step for each version, so a short history stays cheap even where a
+                // restore has skipped many revisions.
+                if isTooNew(version), low < version.modRevision {
+                    let span: Int64 = version.modRevision.rawValue - low.rawValue
+                    let middle: Revision = Revision(low.rawValue + span / 2)
+                    steps += SearchLimits.resourceWork
+                    if let probe = try reader.history(of: key, limit: 1, before: middle).first,
+                        isTooNew(probe)
+                    {
+                        below = probe.modRevision
+                    } else {
+                        low = middle
+                    }
+                }
                 if try passes(version), let shown = try view.screened(version), try !body(shown) {
                     return nil
                 }
-                if Int64(version.timestamp.microseconds) < filter.written.lowerBound { return nil }
+                // Each earlier version was written before `_since`, or replaced before `_at`.
+                if Int64(version.timestamp.microseconds) < filter.written.lowerBound
+                    || precedesInterval(version)
+                {
+                    return nil
+                }
                 if examined >= db.limits.historyChangesMax { return version.position }
             }
             if below == nil { throw FHIRFailure(.missing, .notFound, "\(type)/\(id) is not known") }
