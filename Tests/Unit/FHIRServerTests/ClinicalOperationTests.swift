@@ -42,6 +42,26 @@ import Testing
         }
     }
 
+    @Test func aLinkInAReferencesExtensionIsNotItsTarget() async throws {
+        try await withIndexedFHIR { fhir in
+            let reference =
+                "{'extension':[{'url':'urn:carer','valueReference':{'reference':'Patient/q'}}],'reference':'Patient/p'}"
+            for id in ["p", "q"] { try await fhir.store("Patient/\(id) 'active':true") }
+            for (id, subject, year) in [
+                ("of-p", reference, 2002), ("of-q", "{'reference':'Patient/q'}", 2001),
+            ] {
+                try await fhir.store(
+                    "Observation/\(id) 'status':'final','subject':\(subject),'code':{'text':'a'},'effectiveDateTime':'\(year)'"
+                )
+            }
+            #expect(try await fhir.ids("Observation/$lastn?patient=p,q") == "of-p of-q")
+            try await fhir.store(
+                "Group/g 'type':'person','actual':true,'member':[{'entity':\(reference)}]")
+            let found = try await fhir.get("Group/g/$everything").found
+            #expect(found.contains("Patient/p") && !found.contains("Observation/of-q"), "\(found)")
+        }
+    }
+
     private static func composition(_ entry: String) -> String {
         "Composition/c 'status':'final','type':{'text':'t'},'title':'t','date':'2024','subject':{'reference':'Patient/ada'},"
             + "'author':[{'reference':'Patient/ada'}],'section':[{'entry':[{'reference':'\(entry)'}]}]"

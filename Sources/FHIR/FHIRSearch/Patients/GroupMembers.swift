@@ -20,7 +20,7 @@ package struct GroupMembers: Sendable {
             let entity = member["entity"] ?? .null
             let named = try view.patientRecords.patients(named: entity)
             patients.formUnion(named)
-            if let target = view.patientRecords.localTargets(in: entity).first {
+            if let target = view.patientRecords.localTarget(ofReference: entity) {
                 if target.type == "Group" { unclear.append(index) }
             } else if try !named.contains(where: { try Self.isVisible($0, in: view) }) {
                 unclear.append(index)

@@ -12,7 +12,9 @@ package enum CurrentPatient: Hashable, Sendable {
 extension PatientRecords {
     /// nil if the Reference names no patient, an invalidated one, or one that the view hides from its caller.
     package func currentPatient(of reference: JSONValue) throws -> CurrentPatient? {
-        let target: LocalReference? = localTargets(in: reference).first { $0.type == "Patient" }
+        let target: LocalReference? = localTarget(ofReference: reference).flatMap {
+            $0.type == "Patient" ? $0 : nil
+        }
         var name: CurrentPatient? =
             try target.map { try isBareNumber($0.id) ? .number($0.id) : .id($0.id) }
             ?? number(ofReference: reference).flatMap { NHSNumber.isValid($0) ? .number($0) : nil }

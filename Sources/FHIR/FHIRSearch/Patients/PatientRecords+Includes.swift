@@ -60,7 +60,7 @@ extension PatientRecords {
 
     /// The patients that a Reference names.
     package func patients(named reference: JSONValue) throws -> Set<String> {
-        if let target = localTargets(in: reference).first {
+        if let target = localTarget(ofReference: reference) {
             guard target.type == "Patient" else { return [] }
             let found: Set<String> = try isBareNumber(target.id) ? holders(of: target.id) : []
             return found.isEmpty ? [target.id] : found

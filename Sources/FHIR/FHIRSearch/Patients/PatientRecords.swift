@@ -107,7 +107,7 @@ package final class PatientRecords {
         switch node.type.name {
         case "Binary":
             guard let context = node.json["securityContext"] else { return false }
-            guard let target = localTargets(in: context).first else {
+            guard let target = localTarget(ofReference: context) else {
                 return try number(ofReference: context).map {
                     try isHeld($0, by: ids)
                 } ?? false
@@ -205,6 +205,11 @@ package final class PatientRecords {
 
     func localTargets(in json: JSONValue) -> [LocalReference] {
         ResourceLink.all(in: json).filter { $0.isLocal(to: bases) }.map(\.target)
+    }
+
+    /// Unlike `localTargets`, it leaves out the links in a Reference's extensions and in its identifier's assigner.
+    func localTarget(ofReference element: JSONValue) -> LocalReference? {
+        element["reference"].flatMap { localTargets(in: ["reference": $0]).first }
     }
 
     /// Whether the value is a reference to one of the patients.
