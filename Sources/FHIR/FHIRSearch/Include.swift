@@ -102,7 +102,8 @@ extension SearchView {
                 // A search has screened its hits, and `referrers` has not.
                 try
                     (include.source == nil
-                    ? screened(hit.stored(in: self)) : hit.resource(in: self))
+                    ? screened(hit.stored(in: self, form: resultForm))
+                    : hit.resource(in: self, form: resultForm))
                     .map(body)
             }
             return

@@ -33,10 +33,7 @@ package final class Resource: Sendable {
         _ record: Record, position: VersionPosition, form: Form = .tree, charge: Charge? = nil
     ) {
         guard let key = ResourceKey(record.key) else { return nil }
-        // Only Patients have readers that need no tree.
-        index =
-            form == .index && key.type == "Patient"
-            ? Self.index(of: record.value, type: key.type, id: key.id) : nil
+        index = form == .index ? Self.index(of: record.value, type: key.type, id: key.id) : nil
         if index == nil {
             guard let tree = Self.parse(record.value, as: key, revision: record.modRevision),
                 let node = FHIRNode(resource: .object(tree))
@@ -98,9 +95,10 @@ package final class Resource: Sendable {
         Self.parseWithSecrets(record.value, as: key, revision: record.modRevision) ?? tree
     }
 
-    /// nil unless the value is the resource as it stands, so that `parse` would neither reject it nor add to it.
+    /// nil unless the value is the resource as it stands, so that `parse` would neither reject nor change it.
     package static func index(of value: Bytes, type: String, id: String) -> CompactJSON? {
-        guard let index = CompactJSON(value),
+        // A Subscription's secrets are masked.
+        guard type != "Subscription", let index = CompactJSON(value),
             index.read({
                 $0["resourceType"]?.isString(type) == true && $0["id"]?.isString(id) == true
             }),

@@ -220,7 +220,7 @@ package struct Search {
         var page = Page()
         var bytes = 0
         for hit in found.hits.prefix(count) where bytes < bytesMax {
-            page.matches.append(try hit.resource(in: view))
+            page.matches.append(try hit.resource(in: view, form: view.resultForm))
             bytes += page.matches[page.matches.count - 1].record.value.count
         }
         if page.matches.count < found.hits.count, let last = page.matches.last {

@@ -69,6 +69,8 @@ package final class SearchView {
     package var flaws: FlawReads?
     package var parsed: ParsedResources?
     package var memory: (any ViewMemory)?
+    /// The form of a page's matches and reverse includes, unless the search had to parse them.
+    package var resultForm: Resource.Form = .tree
     /// The stored bytes of all resources that it has parsed.
     var parsedBytes: Int = 0
     /// Set for the criteria of a conditional interaction, in which one word of a name must not

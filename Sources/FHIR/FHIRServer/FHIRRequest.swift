@@ -33,7 +33,7 @@ struct FHIRRequest: Sendable {
     var mergeOverride: String?
     /// The content that the marker in `body` names, which the server has received with it.
     var uploaded: StoredDocument?
-    /// The response is the whole resource in compact JSON, so a read may set `FHIRAnswer.text`.
+    /// The response is compact JSON, so a read or a search may set `FHIRAnswer.text`.
     var takesStoredText = false
     var acceptedTable = TableAcceptance.any
     var pseudonymKey: PseudonymKey?

@@ -46,6 +46,25 @@ import Testing
         #expect(accepted > 100)
     }
 
+    @Test func aResourcesTextShowsThatItNamesOnlyItsSubject() {
+        var (chance, accepted) = (SeededGenerator(seed: 1), 0)
+        for _ in 0..<4_000 {
+            let subject: JSONValue = ["reference": value(depth: 0, &chance)]
+            let focus: JSONValue = value(depth: 3, &chance)
+            let tree = JSONObject([
+                "resourceType": "Observation", "subject": subject, "focus": focus,
+            ])
+            let json = JSONValue.object(tree)
+            guard let text = CompactJSON(json.serialized()),
+                let id = PatientMentions.onlySubject(in: text)
+            else { continue }
+            accepted += 1
+            let mentions = PatientMentions(in: tree)
+            #expect(mentions.ids == [id] && mentions.numbers.isEmpty, "\(json)")
+        }
+        #expect(accepted > 50)
+    }
+
     @Test(arguments: [#"Patient\/ben"#, #"\u0050atient/ben"#])
     func anEscapeDoesNotHideAReference(reference: String) {
         let text: String = #"{"resourceType":"Patient","link":{"reference":"\#(reference)"}}"#

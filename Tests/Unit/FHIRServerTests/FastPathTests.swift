@@ -53,7 +53,88 @@ import Testing
                 }
             }
         }
+
+        /// The record policy and the audit log check the stored text of each match, and the response has that text.
+        @Test(arguments: [true, false]) func onlyTheFastServerParsesNoMatch(isFast: Bool)
+            async throws
+        {
+            try await TestRecordService.$avoidsFastPaths.withValue(!isFast) {
+                try await withAccess(storing: [Self.searched]) { admin, gatekeeper in
+                    gatekeeper.state.withLock { ($0.audits, $0.policy) = (true, .enforced) }
+                    for query in [
+                        "Observation?status=final", "Patient?_revinclude=Encounter:subject",
+                    ] {
+                        let parsed = Count()
+                        let reply: FHIRReply = try await ParseObserver.$current.withValue({ json in
+                            let type: String = json["resourceType"]?.string ?? ""
+                            guard type == "Observation" || type == "Encounter" else { return }
+                            parsed.value.add(1, ordering: .relaxed)
+                        }) { try await admin.with("system/*.rs").get(query) }
+                        let count: Int = parsed.value.load(ordering: .relaxed)
+                        #expect(reply.status == 200 && reply.entries.count >= 2, "\(query)")
+                        #expect((count == 0) == isFast, "\(query): \(count)")
+                    }
+                }
+            }
+        }
     #endif
+
+    /// The Observations that are `final`, and the Encounter, need no tree.
+    private static let searched: String = """
+        Patient/ada 'address':[{'city':'York'}]
+        Patient/ben 'meta':{'security':[{'code':'R'}]},'address':[{'city':'Leeds'}]
+        Encounter/e 'subject':{'reference':'Patient/ada'}
+        Observation/a 'status':'final','subject':{'reference':'Patient/ada'},'valueQuantity':{'value':1.50}
+        Observation/b 'status':'final','subject':{'reference':'Patient/ben'},'meta':{'source':'Zoë'}
+        Observation/c 'subject':{'reference':'Patient/ada'},'meta':{'security':[{'code':'R'}]}
+        Observation/d 'subject':{'reference':'Patient/ada'},'focus':[{'reference':'Patient/ben'}]
+        Observation/e 'subject':{'reference':'Patient/ada'},'performer':[{'identifier':{'system':'https://fhir.nhs.uk/Id/nhs-number','value':'9990000018'}}]
+        Observation/f 'subject':{'reference':'#c'},'contained':[{'resourceType':'Patient','id':'c','meta':{'security':[{'code':'R'}]},'address':[{'city':'Leeds'}]}]
+        Observation/g 'encounter':{'reference':'Encounter/e'}
+        RelatedPerson/r 'patient':{'reference':'Patient/ben'},'address':[{'city':'Leeds'}],'identifier':[{'system':'https://fhir.nhs.uk/Id/nhs-number','value':'9990000026'}]
+        Provenance/p 'target':[{'reference':'Observation/a'}]
+        """
+
+    @Test(arguments: [nil, 4] as [Int?])
+    func storedTextChangesNoSearchsetOrAuditEvent(partitions: Int?) async throws {
+        let fast: Transcript = try await Self.search(partitions: partitions, isFast: true)
+        let general: Transcript = try await Self.search(partitions: partitions, isFast: false)
+        #expect(fast.differences(from: general) == [:])
+        #expect(fast.statuses == [200])
+    }
+
+    private static func search(partitions: Int?, isFast: Bool) async throws -> Transcript {
+        let queries: [String] = [
+            "Observation", "Observation?patient=ada", "Observation?_sort=-_id", "RelatedPerson",
+            "Observation?_include=Observation:subject", "Observation?_elements=status",
+            "Observation?_summary=true", "Observation?_pretty=true", "Patient", "Provenance",
+            "Patient?_revinclude=Observation:subject", "Patient?_revinclude=*",
+            "Patient/ada/$everything",
+        ]
+        let result = Mutex(Transcript())
+        try await TestPartitions.$count.withValue(partitions) {
+            try await TestRecordService.$avoidsFastPaths.withValue(!isFast) {
+                try await withAccess(storing: [Self.searched]) { admin, gatekeeper in
+                    gatekeeper.state.withLock { ($0.audits, $0.policy) = (true, .enforced) }
+                    let callers: [FHIRClient] = [
+                        admin, admin.with("system/*.rs"), admin.with("user/*.rs"), admin.ada,
+                        admin.with("user/*.rs spine/restricted"),
+                    ]
+                    for caller in callers {
+                        for query in queries {
+                            let reply: FHIRReply = try await caller.get(query)
+                            let events: [FHIRAuditEvent] = gatekeeper.state.withLock { state in
+                                defer { state.events = [] }
+                                return state.events
+                            }
+                            result.withLock { $0.add(.search, reply, events) }
+                        }
+                    }
+                }
+            }
+        }
+        return result.withLock { $0 }
+    }
 
     @Test func theComparisonFindsAPlantedDifferenceAndNoOther() async throws {
         let general: Transcript = try await Self.run(1, .shared, isFast: false, rounds: 1)

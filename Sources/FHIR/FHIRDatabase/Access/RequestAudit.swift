@@ -40,6 +40,11 @@ package final class RequestAudit: Sendable {
 
         mutating func add(_ resource: Resource, _ use: RecordUse) {
             let key: Bytes = resource.record.key
+            if clues.add(onlySubjectOf: resource) {
+                resources[key, default: use].formUnion(use)
+                seen.append(key)
+                return
+            }
             guard resource.key.type == "Patient",
                 let text = resource.index ?? CompactJSON(resource.record.value),
                 PatientMentions.areOnlyItself(inPatient: text)

@@ -49,6 +49,11 @@ struct PolicyCheck: Sendable {
         guard redacts || hidesSummaries || hidesUnowned else { return nil }
         return Screen(redacts: redacts, guarded: guarded.map { Bytes($0.utf8) }) {
             resource, latest, view in
+            if latest == nil, let index = resource.index,
+                !mayWithhold(resource.record, index: index)
+            {
+                return resource
+            }
             let facts =
                 try resource.isRemains
                 ? facts(ofErased: resource, in: view)
@@ -65,14 +70,17 @@ struct PolicyCheck: Sendable {
     func guards(_ type: String) -> Bool { redacts && Filing.personTypes.contains(type) }
 
     /// False if the latest version of a resource can be shown without being parsed.
-    func mayWithhold(_ record: Record) -> Bool {
+    ///
+    /// - Parameter index: of the record's value, if the caller has it.
+    func mayWithhold(_ record: Record, index: CompactJSON? = nil) -> Bool {
         if guarded.contains(where: { record.key.starts(with: $0.utf8) }) { return true }
         guard redacts else { return false }
         let type = ResourceKey(record.key)?.type ?? ""
-        guard !guards(type), let stored = CompactJSON(record.value) else { return true }
-        return stored.read { resource in
-            Filing.nesting.contains { resource[$0] != nil }
-                || resource["meta"]?.bytes.contains(Bytes("security".utf8)) == true
+        guard !guards(type), let stored = index ?? CompactJSON(record.value) else { return true }
+        return stored.read { (resource: CompactJSON.Value) -> Bool in
+            if Filing.nesting.contains(where: { resource[$0] != nil }) { return true }
+            guard let meta = resource["meta"] else { return false }
+            return ArraySlice<UInt8>(meta.bytes).contains(run: Bytes("security".utf8))
         }
     }
 

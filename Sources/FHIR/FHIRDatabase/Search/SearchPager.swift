@@ -67,6 +67,7 @@ struct SearchPager: Sendable {
             mode: db.isWithinOneRecord(asked.target) ? .all : .own, cursor: start.onlyCursor,
             count: isCountOnly ? 0 : asked.paging.count, bytesMax: db.limits.pageBytesMax,
             countedTypes: asked.shownTypes)
+        call.resultForm = asked.resultForm
         if wantsCount { call.total = asked.total == "estimate" ? .estimate : .accurate }
         call.namesCounted =
             (wantsCount || asked.explains) && Searcher(db: db).auditsCounts(of: asked)
@@ -126,6 +127,7 @@ struct SearchPager: Sendable {
 
     /// Puts the matches on the page, with the resources that they include.
     func show(_ matches: [Resource], on page: inout SearchsetPage, _ view: SearchView) throws {
+        view.resultForm = asked.resultForm
         var including = Search(view, types: [])
         for item in includes { _ = try including.add(item.name, item.value) }
         try page.show(matches, including: including.included(for: matches), view)

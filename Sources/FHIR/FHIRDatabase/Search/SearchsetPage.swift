@@ -25,6 +25,8 @@ package struct SearchsetRequest: Sendable {
     /// Whether the audit entry names a patient whatever the matches are.
     package var namesPatient: @Sendable () -> Bool = { true }
     package var paging: Paging
+    /// The form in which results are read. `.index` suits a response that has their stored text.
+    package var resultForm: Resource.Form = .tree
     /// Matches of other types only lead to included resources; nil shows all.
     var shownTypes: [String]?
     /// Replaces the search's own includes.

@@ -9,9 +9,21 @@ package enum StoredText {
     /// The bytes of `KeptResource.rendered(record).serialized()`. nil if the record needs more than the insertion, or is
     /// not the resource: the caller then parses it.
     package static func rendered(_ record: Record, type: String, id: String) -> [UInt8]? {
+        rendered(record, index: Resource.index(of: record.value, type: type, id: id))
+    }
+
+    /// Returns the bytes of `resource.rendered.serialized()`, or nil if they need more than the insertion.
+    package static func rendered(_ resource: Resource) -> [UInt8]? {
+        guard let index = resource.index else {
+            return rendered(resource.record, type: resource.key.type, id: resource.key.id)
+        }
+        return rendered(resource.record, index: index)
+    }
+
+    private static func rendered(_ record: Record, index: CompactJSON?) -> [UInt8]? {
         let text: Bytes = record.value
-        // A Subscription's secrets are masked.
-        guard type != "Subscription", let stored = Resource.index(of: text, type: type, id: id),
+        // The markers of documents get links.
+        guard let stored = index, !StoredDocument.areNamed(in: record.terms),
             record.matchesChecksum
         else { return nil }
 

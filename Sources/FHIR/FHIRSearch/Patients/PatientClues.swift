@@ -101,6 +101,20 @@ package struct PatientClues: Sendable {
         }
     }
 
+    /// Has the effect of `add(_:key:)` without a tree, for an indexed resource that names only its subject.
+    ///
+    /// - Returns: false if it has added nothing, because the tree is needed.
+    package mutating func add(onlySubjectOf resource: Resource) -> Bool {
+        let type: String = resource.key.type
+        // These types give further clues.
+        guard let text = resource.index, !Filing.personTypes.contains(type),
+            !RecordTypes.attachments.contains(type), type != "Provenance",
+            let id = PatientMentions.onlySubject(in: text)
+        else { return false }
+        add(patient: id, owning: resource.record.key)
+        return true
+    }
+
     package mutating func formUnion(_ other: PatientClues) {
         ids.add(other.ids)
         numbers.add(other.numbers)

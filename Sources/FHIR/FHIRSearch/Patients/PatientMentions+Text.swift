@@ -5,13 +5,28 @@ extension PatientMentions {
     /// True only if a Patient names no patient but itself. It builds no tree, and returns false wherever only the tree
     /// can tell.
     ///
-    /// Another patient needs a string with `Patient/`, a second string `Patient`, or an `identifier` that is an object
-    /// with the system of NHS numbers. A Patient's own `identifier` is an array. No escape can hide any of these in a
-    /// compact text.
-    ///
     /// - Parameter patient: its `resourceType` is `Patient`.
     package static func areOnlyItself(inPatient patient: CompactJSON) -> Bool {
-        patient.read { root in
+        hasOneMention(patient)
+    }
+
+    /// Returns the id of the Patient that `subject` or `patient` refers to, if the resource names no other patient. It
+    /// returns nil wherever only the tree can tell.
+    static func onlySubject(in resource: CompactJSON) -> String? {
+        let reference: JSONValue? = resource.read { (root: CompactJSON.Value) -> JSONValue? in
+            let subject: CompactJSON.Value? = root["subject"] ?? root["patient"]
+            guard let text = subject?["reference"], text.isString else { return nil }
+            return text.parsed
+        }
+        guard let reference, hasOneMention(resource) else { return nil }
+        return PatientMentions(in: JSONObject([JSONObject.Member("reference", reference)])).ids
+            .first
+    }
+
+    /// A mention needs a string with `Patient/`, a string `Patient`, or an `identifier` that is an object with the system
+    /// of NHS numbers. A Patient's own `identifier` is an array. No escape can hide any of these in a compact text.
+    private static func hasOneMention(_ resource: CompactJSON) -> Bool {
+        resource.read { root in
             countTypeNames(in: UnsafeRawBufferPointer(root.bytes)) == 1
                 && !root.containsMember(named: "identifier") {
                     $0["system"]?.isString(NHSNumber.system) == true

@@ -30,8 +30,8 @@ package struct Hit {
     }
 
     /// With the view's redactions.
-    package func resource(in view: SearchView) throws -> Resource {
-        let stored = try stored(in: view)
+    package func resource(in view: SearchView, form: Resource.Form = .tree) throws -> Resource {
+        let stored = try stored(in: view, form: form)
         if isScreened, loaded != nil { return stored }
         guard let shown = try view.screened(stored, isLatest: entry != nil || view.isCurrent) else {
             // A search returns no hit that is withheld, unless its index entry lacks a label.
@@ -43,8 +43,8 @@ package struct Hit {
         return shown
     }
 
-    func stored(in view: SearchView) throws -> Resource {
-        guard let resource = try loaded ?? view.storedResource(key, isCandidate: true),
+    func stored(in view: SearchView, form: Resource.Form = .tree) throws -> Resource {
+        guard let resource = try loaded ?? view.storedResource(key, isCandidate: true, form: form),
             resource.position == position
         else {
             // Every replica has the same index, so reporting this as corruption would only make them all rebuild.

@@ -286,12 +286,12 @@ struct FHIRResponder: Sendable {
         let response: ServerResponse
         do throws(FHIRFailure) {
             var request = request
-            request.takesStoredText = encoder.takesStoredText(request)
             try body?.decode(into: &request)
             if case .form = request.body {
                 encoder.apply(request.parameters)
                 try encoder.checkAcceptable(request)
             }
+            request.takesStoredText = encoder.takesStoredText(request)
             let answer = try await service.perform(request, from: client)
             body = nil
             if let resource = answer.body,

@@ -49,7 +49,7 @@ struct ResponseEncoder {
     }
 
     func takesStoredText(_ request: FHIRRequest) -> Bool {
-        format == .json && request.query.isEmpty && !request.route.carriesBinary(.get)
+        format == .json && !isPretty && !request.route.carriesBinary(.get)
     }
 
     /// Whether the response is the content of this Binary, and not the resource.

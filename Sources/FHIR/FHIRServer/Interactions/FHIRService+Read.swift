@@ -39,8 +39,7 @@ extension FHIRService {
             !record.hasMarkTag
         {
             answer.status = 304
-        } else if request.takesStoredText, !StoredDocument.areNamed(in: record.terms),
-            let id = request.route.id,
+        } else if request.takesStoredText, request.query.isEmpty, let id = request.route.id,
             let text = StoredText.rendered(record, type: request.route.typeName, id: id)
         {
             answer.text = text

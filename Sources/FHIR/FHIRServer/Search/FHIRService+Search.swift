@@ -19,7 +19,10 @@ extension FHIRService {
         var asked = try SearchsetRequest(target, items, base: request.base, limits)
         (asked.isStrict, asked.explains) = (request.prefer.isStrict, request.prefer.explains)
         asked.namesPatient = { !PatientClues(request).ids.isEmpty }
-        return try await db.search(asked).answer()
+        let isText: Bool =
+            request.takesStoredText && !items.contains { ResultShape.names.contains($0.name) }
+        if isText { asked.resultForm = .index }
+        return try await db.search(asked).answer(asText: isText)
     }
 
     static func outcomeEntry(
@@ -37,16 +40,24 @@ extension FHIRService {
 }
 
 extension SearchsetPage {
-    fileprivate func answer() -> FHIRAnswer {
+    /// - Parameter asText: sets `text` in place of `body`. The page must show whole resources.
+    fileprivate func answer(asText: Bool) -> FHIRAnswer {
         var answer = FHIRAnswer(status: 200)
         var entries: [JSONValue] = []
         for (resources, mode) in [(matches, "match"), (added.included, "include")] {
             for resource in resources {
                 answer.count(resource)
+                let content: JSONValue
+                if asText, let text = StoredText.rendered(resource) {
+                    // The writer copies a number's lexeme unchanged, and only the writer gets this tree.
+                    content = .number(String(decoding: text, as: UTF8.self))
+                } else {
+                    content = shape.apply(to: resource.rendered, isIncluded: mode == "include")
+                }
                 entries.append([
                     "fullUrl": .string(
                         "\(asked.base)/\(resource.key.type)/\(resource.key.id)"),
-                    "resource": shape.apply(to: resource.rendered, isIncluded: mode == "include"),
+                    "resource": content,
                     "search": ["mode": .string(mode)],
                 ])
             }
@@ -80,12 +91,14 @@ extension SearchsetPage {
                     .tooLong))
         }
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
-        (answer.body, answer.warning) = (
-            .object(bundle),
-            notices.first ?? warning ?? caveat
-                ?? doubts.first.map { _ in "The result has a notice of codes that cannot be judged"
-                }
-        )
+        if asText {
+            answer.text = JSONValue.object(bundle).serialized()
+        } else {
+            answer.body = .object(bundle)
+        }
+        let doubt: String? =
+            doubts.isEmpty ? nil : "The result has a notice of codes that cannot be judged"
+        answer.warning = notices.first ?? warning ?? caveat ?? doubt
         answer.headers["X-Search-Plan"] = plan
         return answer
     }

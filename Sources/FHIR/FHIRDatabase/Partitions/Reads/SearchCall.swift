@@ -82,6 +82,8 @@ struct SearchCall: PagedCall {
     var namesCounted = false
     var findsPartitions = false
     var joins: [String: JoinPlan] = [:]
+    /// It changes no result, and is not sent to another member.
+    var resultForm: Resource.Form = .tree
 
     func part(for partition: Int, from cursor: Search.Cursor, isLead: Bool, isFirst: Bool) -> Self {
         var one: SearchCall = narrowed(to: partition)
@@ -131,6 +133,7 @@ struct SearchCall: PagedCall {
     func parse(
         _ target: SearchTarget, in view: SearchView, by searcher: Searcher, into reply: inout Reply
     ) throws -> Search {
+        view.resultForm = resultForm
         if now > 0 { view.now = Int64(now) }
         if !joins.isEmpty { view.joins = Joins(joins) }
         var search: Search
