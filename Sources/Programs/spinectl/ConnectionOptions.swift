@@ -20,7 +20,7 @@ struct ConnectionOptions: ParsableArguments, Sendable {
     @Option(
         name: .customLong("keyspace"),
         help: ArgumentHelp(
-            "The keyspace to use. (default: the context's, or default; in a backup's verbs, all)",
+            "The keyspace to use. (default: the context's, or default; all in `role show`, `audit search` and a backup's verbs other than export-etcd)",
             valueName: "keyspace"))
     var namedKeyspace: String?
     @Option(help: "Timeout of a call in seconds, across all endpoints.")

@@ -1,5 +1,4 @@
 import ArgumentParser
-import NodeRuntime
 import ProductVersion
 import RecoveryUndo
 
@@ -78,9 +77,11 @@ struct Spinectl: AsyncParsableCommand {
             }
         } catch let error where parser.exitCode(for: error) == .success {
             // Help, the version or a completion script.
-            let text = parser.fullMessage(for: error)
-            let sections = OptionSection.all(of: command(namedBy: words))
-            if !text.isEmpty { print(HelpLayout.arranged(text, in: sections)) }
+            let text: String =
+                words == ["help", "connection"]
+                ? VerbHelp.connection
+                : VerbHelp.arranged(parser.fullMessage(for: error), of: command(namedBy: words))
+            if !text.isEmpty { print(text) }
         } catch {
             _ = StandardStreams.finish()
             parser.exit(withError: error)

@@ -6,6 +6,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from Docs.reference import shown_options
 from Harness.checks import check, sized
 
 # The verbs, or families of verbs, that act on the keyspace which --keyspace names.
@@ -13,6 +14,8 @@ USE_KEYSPACE = ("put", "get", "del", "txn", "watch", "lease", "query", "history"
                 "read-snapshot", "context set", "role show", "role grant-permission", "role revoke-permission", "audit set", "audit search")
 # Tests/Process/Recovery checks these against repositories.
 RECOVERY = ("backup",)
+RECOVERY_USE_KEYSPACE = tuple(f"backup {verb}" for verb in (
+    "restore", "export-etcd", "open-empty", "timeline", "diff", "impact", "revert", "replay", "holds list", "holds clear"))
 # These need a key or a signed approval first. They then refuse --keyspace as `approval remove` does.
 NEED_KEYS = ("approval enrol", "approval submit")
 # Arguments that a verb needs in order to get as far as connecting, where "1" for each required one does not do.
@@ -102,6 +105,24 @@ def test_unused_keyspace_is_refused(spinectl, verbs, port):
     wrong = failures(ignored, [verb for verb in verbs if "keyspace" in verb[1]
                                and not {verb[0][0], " ".join(verb[0])} & {*USE_KEYSPACE, *RECOVERY, *NEED_KEYS}])
     assert not wrong, "\n".join(f"{words}: {said}" for words, said in wrong)
+
+
+def test_help_shows_only_the_options_that_apply(spinectl, verbs):
+    """A verb's help has --keyspace only if it is used, and refers to one description of the connection options."""
+    def misleading(verb):
+        words = verb[0]
+        text = spinectl.ok(*words, "--help").stdout
+        shown = shown_options(text)
+        uses_keyspace = bool({words[0], " ".join(words)} & {*USE_KEYSPACE, *RECOVERY_USE_KEYSPACE})
+        is_right = (("--keyspace" in shown) == uses_keyspace and (uses_keyspace or "[--keyspace" not in text)
+                    and {"--endpoints", "--cacert"} <= shown and "--cacert <" not in text and "`spinectl help connection`" in text)
+        return [] if is_right else [text]
+
+    wrong = failures(misleading, [verb for verb in verbs if "context" in verb[1]])
+    assert not wrong, "\n".join(wrong)
+    assert "--identity" not in shown_options(spinectl.ok("backup", "copy", "--help").stdout)
+    assert shown_options(spinectl.ok("help", "connection").stdout) == {
+        "--endpoints", "--url", "--context", "--timeout", "--cacert", "--cert", "--key", "--credentials", "--token-file"}
 
 
 @pytest.mark.parametrize("words", [

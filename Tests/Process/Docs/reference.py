@@ -109,8 +109,8 @@ def read_command(dump: dict[str, Any], path: str = "") -> Command:
                    [argument for argument in arguments if argument.names not in ("-h, --help", "--version")], subcommands)
 
 
-def output(program: Path, option: str) -> str:
-    return subprocess.run([program, option], stdout=subprocess.PIPE, encoding="utf-8", timeout=60, check=True).stdout
+def output(program: Path, *words: str) -> str:
+    return subprocess.run([program, *words], stdout=subprocess.PIPE, encoding="utf-8", timeout=60, check=True).stdout
 
 
 def read_program(program: Path) -> Command:
@@ -118,6 +118,20 @@ def read_program(program: Path) -> Command:
     if dump["serializationVersion"] != 0:
         raise ValueError(f"{program} dumps its help in the unknown format {dump['serializationVersion']}")
     return read_command(dump["command"])
+
+
+def shown_options(help_text: str) -> set[str]:
+    """The options that a help describes or names as connection options."""
+    return {name for label in re.findall(r"(?m)^  (-[\w-]+(?:(?:,? |/)-[\w-]+)*)", help_text) for name in re.findall(r"-[\w-]+", label)}
+
+
+def drop_unused_options(program: Path, root: Command) -> None:
+    """The dump has every option that a command accepts, and --help only those that apply to it."""
+    for command in root.walk():
+        if not command.subcommands:
+            shown = shown_options(output(program, *command.path.split(), "--help"))
+            command.arguments = [argument for argument in command.arguments
+                                 if not argument.names or shown.intersection(argument.names.split(", "))]
 
 
 def verb_index(program: Path, root: Command) -> str:
@@ -155,6 +169,7 @@ def describe_command(command: Command, shared: set[Argument], common: set[Argume
 
 def cli_page(binaries: Path) -> Iterator[str]:
     root = read_program(binaries / "spinectl")
+    drop_unused_options(binaries / "spinectl", root)
     commands, leaves = list(root.walk())[1:], root.leaves()
     users: dict[Argument, set[str]] = defaultdict(set)
     for command in commands:
@@ -168,7 +183,7 @@ def cli_page(binaries: Path) -> Iterator[str]:
     yield from paragraphs(root.description)
     yield verb_index(binaries / "spinectl", root)
     yield "## Shared options"
-    yield "Most commands take these options, which are not repeated below."
+    yield "Most commands take these options, which are not repeated below. `spinectl help connection` prints the connection options."
     yield table(["Option", "Meaning"], [[f"`{option.usage}`", option.meaning] for option in common])
     exceptions: dict[str, list[str]] = defaultdict(list)
     for option in common:

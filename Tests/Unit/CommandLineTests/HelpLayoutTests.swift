@@ -14,6 +14,13 @@ import Testing
     private func lines(_ help: String) -> [Substring] { help.split(separator: "\n") }
 
     private func help(of command: any ParsableCommand.Type) -> [Substring] {
+        if command is Spined.Type { return fullHelp(of: command) }
+        let plain: String = Spinectl.helpMessage(for: command, includeHidden: false, columns: 80)
+        return lines(VerbHelp.arranged(plain, of: command))
+    }
+
+    /// The help with every option that the command accepts.
+    private func fullHelp(of command: any ParsableCommand.Type) -> [Substring] {
         let sections =
             command is Spined.Type ? Spined.optionSections : OptionSection.all(of: command)
         return lines(HelpLayout.arranged(command.helpMessage(columns: 80), in: sections))
@@ -23,7 +30,8 @@ import Testing
         for command in leaves(of: Spinectl.self) + [Spined.self] {
             let plain: String = command.helpMessage(columns: 80)
             let arranged: [Substring] = help(of: command)
-            let kept: [Substring] = arranged.filter { !$0.hasSuffix("OPTIONS:") }.sorted()
+            let kept: [Substring] = fullHelp(of: command).filter { !$0.hasSuffix("OPTIONS:") }
+                .sorted()
             let given: [Substring] = lines(plain).filter { $0 != "OPTIONS:" }.sorted()
             #expect(kept == given, "\(command)")
 
@@ -33,22 +41,27 @@ import Testing
             #expect(count <= 12, "\(command) needs more sections")
 
             let words = Set(plain.split { " ,\n".contains($0) })
-            let unknown: [String] = OptionSection.own(of: command).flatMap(\.names).filter {
-                !words.contains("--\($0)")
+            let unknown: [String] = OptionSection.own(of: command).flatMap(\.names).filter { name in
+                name.hasSuffix("*")
+                    ? !words.contains(where: { $0.hasPrefix("--\(name.dropLast())") })
+                    : !words.contains("--\(name)")
             }
             #expect(unknown.isEmpty, "\(command)")
         }
     }
 
-    @Test func aRestoreShowsItsKeysAndItsMomentFirst() {
+    @Test func aRestoreListsItsOptionsByMode() {
         let command = Spinectl.command(namedBy: ["help", "backup", "restore"])
         let help: [Substring] = help(of: command)
         let titles: [Substring] = help.filter { $0.hasSuffix("OPTIONS:") }
         #expect(titles.first == "COMMON OPTIONS:")
-        #expect(titles.suffix(2) == ["CONNECTION OPTIONS:", "OTHER OPTIONS:"])
-        let options: [Substring] = help.filter { $0.hasPrefix("  --") }.map {
-            $0.dropFirst(4).prefix { $0 != " " }
+        func firstOption(under title: Substring) -> Substring? {
+            guard let index = help.firstIndex(of: title) else { return nil }
+            return help[index + 1].split(separator: " ").first
         }
-        #expect(options.prefix(4) == ["identity", "signer", "latest", "to-time"])
+        #expect(firstOption(under: "COMMON OPTIONS:") == "--identity")
+        #expect(firstOption(under: "POINT IN TIME OPTIONS:") == "--latest")
+        #expect(firstOption(under: "ONLINE RESTORE OPTIONS:") == "--endpoints")
+        #expect(firstOption(under: "OFFLINE RESTORE OPTIONS:") == "--data-dir")
     }
 }

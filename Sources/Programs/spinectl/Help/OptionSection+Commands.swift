@@ -18,9 +18,6 @@ extension OptionSection {
         OptionSection(
             "Source connection",
             "from-cacert from-cert from-key from-credentials from-token-file"),
-        OptionSection(
-            "Connection",
-            "endpoints url context keyspace timeout cacert cert key credentials token-file"),
         OptionSection("Other", "scratch-dir output version help"),
     ]
 
@@ -54,9 +51,12 @@ extension OptionSection {
             ]
         case is BackupRestoreCommand.Type:
             [
-                .common("identity signer latest to-time endpoints data-dir admin-password-file"),
-                OptionSection("Partial restore", "keyspace as to-revision point"),
-                OptionSection("Large restore", "first by-members member discard-interrupted"),
+                .common("identity signer keyspace admin-password-file allow-unencrypted"),
+                OptionSection("Point in time", "latest to-time to-revision point"),
+                OptionSection(
+                    "Online restore", "endpoints as first discard-interrupted allow-other-*"),
+                OptionSection("Parallel online restore", "by-members member"),
+                OptionSection("Offline restore", "data-dir encryption-key-*"),
                 OptionSection("Recovery hold", "no-holds holds-until"),
                 OptionSection("Special case", "allow-partial-transactions document-bucket"),
             ]
