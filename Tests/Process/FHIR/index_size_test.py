@@ -49,6 +49,11 @@ def switch(name, off=True):
             "extension": [{"url": "urn:spine:unindexed", "valueBoolean": off}]} | ({"component": parts} if KINDS.get(code) == "composite" else {})
 
 
+def revision(server, name):
+    """Writes one revision, and returns it."""
+    return int(json.loads(server.put(f"Practitioner/{name}", {"resourceType": "Practitioner", "id": name}).body)["meta"]["versionId"])
+
+
 def serving(cluster, base):
     server = fhir.Server(cluster.use_base(base).nodes[0].fhir, SECONDS)
     reindexing.wait_complete(server, SECONDS)
@@ -71,12 +76,15 @@ def test_costs_do_not_grow_with_the_population(clusters, base):
             assert cost(server, query, ["wanted"])["entries"] <= 10, query
     with check("a new parameter reads only its type"):
         store(server, [{"resourceType": "Device", "id": "d", "lotNumber": "7"}])
+        before = revision(server, "before")
+        reindexing.wait_complete(server, SECONDS)
         store(server, [{"resourceType": "SearchParameter", "id": "lot", "url": "urn:example:lot", "name": "Lot", "status": "active", "description": "Lot",
                         "code": "lot", "base": ["Device"], "type": "string", "expression": "Device.lotNumber"}])
         reindexing.wait_complete(server, SECONDS)
         progress = reindexing.progress(server)
-        # A step also counts the few records that were written while the definition changed.
-        assert progress["records"] == 1 and 1 <= progress["visited"] < 10, progress
+        # A step also counts what the server itself writes while the definition changes. The test has written two revisions.
+        others = revision(server, "after") - before - 2 if base == "fhir" else 0
+        assert progress["records"] == 1 and 1 <= progress["visited"] <= 1 + others, (progress, others)
         assert ids(server.get("Device?lot=7")) == ["d"]
 
 
