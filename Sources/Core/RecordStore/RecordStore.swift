@@ -247,6 +247,7 @@ package final class RecordStore: Sendable {
     /// Counts are told of a change before anybody can see it: of what a view does not have yet they can
     /// take back what they know, but they cannot guess what it has beyond that.
     private func commit(_ writer: ShardWriter, forgetsCounts: Bool) throws(RecordStoreError) {
+        keyCounts.noteRows(of: writer.pending, through: writer.state.appliedIndex)
         var batch = writer.makeBatch()
         writer.pending.forgetRows()
         if forgetsCounts {

@@ -32,6 +32,13 @@ struct KeyCounter: Sendable {
     var keysWalked: Int { shared.limits.keysWalked }
     var changesTakenBack: Int { shared.limits.changesTakenBack }
 
+    /// As `EmptyRanges.isEmpty`, for this view.
+    func isEmpty(_ name: EmptyRanges.Name) -> Bool? { shared.isEmpty(name, at: index, epoch) }
+
+    func learn(_ name: EmptyRanges.Name, _ rows: [RawRange], isEmpty: Bool) {
+        shared.learn(name, rows, isEmpty: isEmpty, at: index, epoch)
+    }
+
     /// The number of keys that is known without a scan, and the ranges that it leaves out, in order.
     ///
     /// - Parameter rows: of table `current`, not empty.

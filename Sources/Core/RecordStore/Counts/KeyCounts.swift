@@ -39,6 +39,8 @@ struct KeyCounts: Sendable {
     private(set) var parts: [Part]
     private(set) var keysPerPart: Int
     private(set) var recent: RecentKeyChanges
+    /// It is forgotten whenever the counts are.
+    var empty: EmptyRanges
     /// Until batches have written so many bytes more, and until this time of the entries' clock, in
     /// microseconds, what is kept on disk will do.
     private var bytesUntilKept = 0
@@ -54,12 +56,14 @@ struct KeyCounts: Sendable {
         parts = [Part(lower: rows.lower, count: nil)]
         keysPerPart = limits.keysPerPart
         recent = RecentKeyChanges(after: index, bytesMax: limits.recentBytesMax)
+        empty = EmptyRanges(after: index)
     }
 
     mutating func forget() {
         parts = [Part(lower: rows.lower, count: nil)]
         keysPerPart = limits.keysPerPart
         bytesUntilKept = 0
+        empty.forget()
     }
 
     // MARK: Changes

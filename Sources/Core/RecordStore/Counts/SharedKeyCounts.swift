@@ -43,6 +43,17 @@ final class SharedKeyCounts: Sendable {
         }
     }
 
+    /// Likewise before the commit: the ranges to which the batch writes are no longer empty.
+    func noteRows(of batch: PendingWrites, through index: LogIndex) {
+        let known: [EmptyRanges.Entry] = counts.withLock { counts in
+            counts?.empty.willCommit(through: index)
+            return counts?.empty.entries ?? []
+        }
+        for entry in known where entry.isFilled(by: batch) {
+            counts.withLock { counts -> Void in counts?.empty.fill(entry.name) }
+        }
+    }
+
     /// After that: what the same batch is to keep on disk for the next start. Empty: nothing, nor what was kept
     /// there. nil: that will do.
     ///
@@ -88,6 +99,23 @@ final class SharedKeyCounts: Sendable {
     /// nil: what is known is of another state.
     func survey(_ asked: RawRange, _ epoch: UInt64) -> KeyCounts.Survey? {
         counts.withLock { counts in self.epoch == epoch ? counts?.survey(asked) : nil }
+    }
+
+    /// As `EmptyRanges.isEmpty`.
+    func isEmpty(_ name: EmptyRanges.Name, at index: LogIndex, _ epoch: UInt64) -> Bool? {
+        counts.withLock { counts -> Bool? in
+            guard self.epoch == epoch, counts != nil else { return false }
+            return counts?.empty.isEmpty(name, at: index)
+        }
+    }
+
+    func learn(
+        _ name: EmptyRanges.Name, _ rows: [RawRange], isEmpty: Bool, at index: LogIndex,
+        _ epoch: UInt64
+    ) {
+        counts.withLock { counts -> Void in
+            if self.epoch == epoch { counts?.empty.learn(name, rows, isEmpty: isEmpty, at: index) }
+        }
     }
 
     /// Takes what a walk has found.

@@ -76,6 +76,15 @@ final class PendingWrites {
 
     func note(_ change: KeyChange) { keyChanges.append(change) }
 
+    /// Whether the batch writes a value to a row of the range.
+    func hasPut(in range: RawRange) -> Bool {
+        let entries = rows.entries
+        for place in entries.indices where range.contains(entries[place].key) {
+            if case .value = entries[place].row { return true }
+        }
+        return false
+    }
+
     /// By how many live keys a range has grown.
     func keysAdded(in rows: RawRange) -> Int {
         keyChanges.reduce(0) { $0 + (rows.contains($1.row) ? $1.difference : 0) }
