@@ -28,6 +28,14 @@ import Threading
         for poster in posters { poster.join() }
     }
 
+    @Test func aLookAtAnEarlierTickDoesNotEndTheWait() {
+        let mailbox = Mailbox<Int>(capacity: 1)
+        let due = monotonicNanoseconds() + 20_000_000
+        mailbox.setDue(at: due)
+        #expect(mailbox.waitUntilDue(tick: 1_000_000))
+        #expect(monotonicNanoseconds() >= due)
+    }
+
     @Test func allAreTakenOrNone() {
         let mailbox = Mailbox<Int>(capacity: 3)
         #expect(mailbox.post(together: [1, 2]))

@@ -48,6 +48,11 @@ final class PeerRoster: Sendable {
         }
     }
 
+    /// Whether the standing is `removed`. It is asked for every batch, and copies no member.
+    func hasRemoved(_ node: NodeID) -> Bool {
+        state.withLock { $0.membership.removed.contains(node) && $0.membership.member(node) == nil }
+    }
+
     func peer(_ node: NodeID) -> PeerTransport.Peer? {
         let known = current
         return peers.withLock { peers in

@@ -58,8 +58,10 @@ final class ConsensusLoop: TurnTaking {
     private var quarantined: Set<GroupID> = []
     /// Set once every group is quarantined: when the node exits, in monotonic nanoseconds, and why.
     private var pendingExit: (time: UInt64, reason: String)?
-    /// Entries that are not applied here yet, of groups that clients know.
-    private var unapplied: [GroupID: UInt64] = [:]
+    /// The statuses on the board.
+    private var published: [GroupID: GroupStatus] = [:]
+    /// The sum of their entries that are not applied here yet.
+    private var unapplied: UInt64 = 0
     /// When the first tick falls that is not counted yet.
     private var tickAt: UInt64
     /// Ticks from there on that only count (`MultiRaft.quietTicks`): no turn is due for them.
@@ -187,7 +189,7 @@ final class ConsensusLoop: TurnTaking {
         environment.board.remove(group)
         transfers.removeValue(forKey: group)?.done(.failure(.failed))
         led.remove(group)
-        unapplied[group] = nil
+        unapplied -= published.removeValue(forKey: group)?.unappliedEntries ?? 0
         quarantined.remove(group)
         environment.metrics.groupsQuarantined.set(quarantined.count)
     }
@@ -231,10 +233,8 @@ final class ConsensusLoop: TurnTaking {
             environment.apply.postRegardless(
                 .apply(ApplyWork(group: range.group, range: range.value)))
         }
-        for batch in effects.outgoing {
-            for part in environment.transport.send(batch) {
-                multi.undelivered(part, to: batch.to)
-            }
+        for part in environment.transport.send(effects.outgoing) {
+            multi.undelivered(part.messages, to: part.to)
         }
         if let append = effects.append { environment.log.postRegardless(append) }
         for fetch in effects.fetches {
@@ -311,14 +311,20 @@ final class ConsensusLoop: TurnTaking {
     }
 
     private func publish(_ effects: NodeEffects) {
-        for id in effects.touched where served.contains(id) {
-            guard let report = multi.report(on: id) else { continue }
-            environment.board.update(GroupStatus(report), of: id)
-            let (last, applied) = (report.outline.lastIndex, report.appliedIndex)
-            unapplied[id] = last > applied ? last.rawValue - applied.rawValue : 0
+        for id in effects.touched {
+            let before: GroupStatus? = published[id]
+            guard before != nil || served.contains(id), let report = multi.report(on: id) else {
+                continue
+            }
+            let status = GroupStatus(report)
+            if status == before { continue }
+            published[id] = status
+            environment.board.update(status, of: id)
+            unapplied -= before?.unappliedEntries ?? 0
+            unapplied += status.unappliedEntries
         }
         let (groups, asleep, counters) = multi.tally()
-        let underWay = unapplied.values.reduce(UInt64(readers.count + confirmations.count), +)
+        let underWay: UInt64 = unapplied + UInt64(readers.count + confirmations.count)
         let entryBytes = effects.outgoing.reduce(0) { sum, batch in
             sum + batch.messages.messages.reduce(0) { $0 + $1.entryBytes }
         }
@@ -513,6 +519,10 @@ extension NodeError {
 }
 
 extension GroupStatus {
+    fileprivate var unappliedEntries: UInt64 {
+        lastIndex > appliedIndex ? lastIndex.rawValue - appliedIndex.rawValue : 0
+    }
+
     fileprivate init(_ report: GroupReport) {
         self.init(
             role: report.outline.role, term: report.outline.term, leader: report.outline.leader,

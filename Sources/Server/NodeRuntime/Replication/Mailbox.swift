@@ -1,4 +1,5 @@
 import Glibc
+import Threading
 
 /// A bounded queue into a thread of our own: many post, one takes all that has come. Taking in
 /// batches is what lets one sync, one engine write and one wake-up serve many requests.
@@ -14,6 +15,8 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
     private var due = UInt64.max
     /// Until when a thread sleeps in `waitUntilDue`; 0: none does.
     private var sleepsUntil: UInt64 = 0
+    /// `due` has moved to an earlier time since the last such sleep began.
+    private var hasDueAdvanced = false
     /// Elements that may wait; `post` refuses beyond it.
     let capacity: Int
 
@@ -127,12 +130,17 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
     /// Waits for the first element until the time that `setDue` has said last, be it meanwhile, and leaves
     /// everything where it is. For one thread.
     ///
+    /// - Parameter tick: the nanoseconds between two times that can be due. While the time keeps moving, the thread
+    ///   looks at it once in each tick, which is cheaper than being woken for each move.
     /// - Returns: false when the mailbox is closed and empty.
-    func waitUntilDue() -> Bool {
+    func waitUntilDue(tick: UInt64) -> Bool {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
         while elements.isEmpty && !isClosed {
             sleepsUntil = due
+            let now: UInt64 = monotonicNanoseconds()
+            if hasDueAdvanced, due > now { sleepsUntil -= (due - now - 1) / tick * tick }
+            hasDueAdvanced = false
             if sleep(until: sleepsUntil), due <= sleepsUntil { break }
         }
         sleepsUntil = 0
@@ -144,6 +152,7 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
     /// - Parameter time: nanoseconds of CLOCK_MONOTONIC.
     func setDue(at time: UInt64) {
         pthread_mutex_lock(mutex)
+        if time < due { hasDueAdvanced = true }
         due = time
         let isTooLate = sleepsUntil > time
         pthread_mutex_unlock(mutex)

@@ -91,7 +91,7 @@ final class Replicator: NodeComponent {
             takeTurn: { turns.take() }, metrics: metrics,
             send: { [transport] batch in
                 // A failed send needs no report: forwarded commands never wait for a sync.
-                _ = transport.send(batch)
+                _ = transport.send([batch])
             }, fatal: context.fatal, quarantined: { [stateGuard] in stateGuard.takeUnneeded() },
             tasks: logTasks)
         let environment = ConsensusLoop.Environment(
@@ -105,7 +105,8 @@ final class Replicator: NodeComponent {
             membershipChanged: membershipChanged, mayRebuild: mayRebuild, fatal: context.fatal)
         threads.start("spine-log") { committer.run() }
         threads.start("spine-raft") { [opened] in
-            turns.run(ConsensusLoop(environment: environment, multi: opened))
+            turns.run(
+                ConsensusLoop(environment: environment, multi: opened), tick: environment.tick)
         }
     }
 

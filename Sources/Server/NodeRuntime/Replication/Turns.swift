@@ -94,13 +94,15 @@ final class Turns<Event: Sendable>: @unchecked Sendable {
     }
 
     /// The thread's body: returns once the mailbox is closed and empty.
-    func run(_ taker: any TurnTaking<Event>) {
+    ///
+    /// - Parameter tick: see `Mailbox.waitUntilDue`.
+    func run(_ taker: any TurnTaking<Event>, tick: UInt64 = .max) {
         // At once, and here: how long turns are is known after the first.
         withTurn {
             self.taker = taker
             takeTurn()
         }
-        while mailbox.waitUntilDue() { withTurn(takeTurn) }
+        while mailbox.waitUntilDue(tick: tick) { withTurn(takeTurn) }
         withTurn {
             taker.stop()
             self.taker = nil

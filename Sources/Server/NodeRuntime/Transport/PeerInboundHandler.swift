@@ -38,6 +38,7 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     private var tunnel: TunnelRequest?
     /// The connection runs through another member.
     private var isRelayed = false
+    private var acknowledgements = DelayedAcknowledgements()
 
     init(
         cluster: ClusterID, own: PeerTransport.Own, security: ServerSecurity?, logger: Logger,
@@ -194,11 +195,17 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
         case .links(let report): own.links.received(report, from: peer)
         case .batch(var batch):
             // Its groups are told by Raft that they have been left, unless they were away meanwhile.
-            if case .removed = own.roster.standing(of: peer) {
+            if own.roster.hasRemoved(peer) {
                 return refuse(context, "member \(peer) has been removed", telling: .removed)
             }
             batch.keepsLeases = keepsLeases
             receive(batch, peer)
+            if acknowledgements.receivedBatch(at: monotonicNanoseconds()) {
+                context.channel.setOption(DelayedAcknowledgements.tcpQuickAck, value: 0)
+                    .whenFailure { [logger] error in
+                        logger.debug("failed to clear TCP_QUICKACK: \(ErrorText.describe(error))")
+                    }
+            }
         case .leases(let traffic): receiveLeases(traffic, peer)
         case .snapshot(let message): receiveSnapshots(message, peer)
         case .integrity(let message): receiveIntegrity(message, peer)

@@ -11,7 +11,7 @@ import WireProtocol
 
 /// The outgoing half to one peer: dials, says hello, and dials again when the connection ends.
 final class PeerLink: Sendable {
-    private struct State {
+    struct State {
         var channel: (any Channel)?
         var isConnecting = false
         var isClosed = false
@@ -19,7 +19,29 @@ final class PeerLink: Sendable {
         var hasReportedLookup = false
         /// Nanoseconds of CLOCK_MONOTONIC.
         var connectedAt: UInt64 = 0
+        /// Frames that the event loop has yet to write, in the order in which they were sent.
+        var queued: [ByteBuffer] = []
+        /// The bytes of `queued`, and the written bytes for which a promise is outstanding.
+        var pendingBytes = 0
+        /// The bytes written since the last write with a promise.
+        var untrackedBytes = 0
+
+        /// Takes the queued frames.
+        ///
+        /// - Returns: also the bytes that stay pending until the last frame is sent, or 0 if it needs no promise.
+        mutating func takeQueued() -> (frames: [ByteBuffer], trackedBytes: Int) {
+            let frames: [ByteBuffer] = exchange(&queued, with: [])
+            let bytes: Int = frames.reduce(0) { $0 + $1.readableBytes }
+            untrackedBytes += bytes
+            let tracked: Int = untrackedBytes > PeerLink.untrackedBytesMax ? untrackedBytes : 0
+            untrackedBytes -= tracked
+            pendingBytes += tracked - bytes
+            return (frames, tracked)
+        }
     }
+    /// A promise costs more than encrypting a small frame, so a write has one only after this many bytes. Writes
+    /// complete in order, so it stands for the earlier ones. `bytesWaiting` is wrong by at most this number.
+    static let untrackedBytesMax: Int = 32 << 10
     /// A connection that ends sooner counts as a failure: a peer that refuses the hello is not
     /// dialled without a pause.
     private static let settledAfterNanoseconds: UInt64 = 2_000_000_000
@@ -29,9 +51,6 @@ final class PeerLink: Sendable {
     private static let tcpUserTimeout = ChannelOptions.Types.SocketOption(
         level: .tcp, name: .init(rawValue: 18))
     private let state = Mutex(State())
-    private let pendingBytes = Atomic<Int>(0)
-    /// Frames on their way to the event loop: what the loop itself sends must not overtake them.
-    private let queuedFrames = Atomic(0)
     private let peer: PeerTransport.Peer
     /// nil for a direct link.
     private let tunnel: Tunnel?
@@ -150,11 +169,12 @@ final class PeerLink: Sendable {
         var bytes = greeting.encoded()
         if let probe = probe() { bytes += PeerFrame.probe(probe).encoded() }
         channel.writeAndFlush(ByteBuffer(bytes: bytes), promise: nil)
-        pendingBytes.store(0, ordering: .relaxed)
         let wanted = state.withLock { state in
             state.isConnecting = false
             state.hasReportedLookup = false
             state.connectedAt = monotonicNanoseconds()
+            state.pendingBytes = 0
+            state.untrackedBytes = 0
             if !state.isClosed { state.channel = channel }
             return !state.isClosed
         }
@@ -180,6 +200,8 @@ final class PeerLink: Sendable {
                 state.failures = 0
             }
             state.channel = nil
+            state.queued = []
+            state.pendingBytes = 0
             state.isConnecting = false
             guard !state.isClosed else { return nil }
             state.failures += 1
@@ -189,45 +211,68 @@ final class PeerLink: Sendable {
         loop.scheduleTask(in: .milliseconds(delay)) { self.connect() }
     }
 
-    var bytesWaiting: Int { pendingBytes.load(ordering: .relaxed) }
+    var bytesWaiting: Int { state.withLock { $0.pendingBytes } }
 
     var isConnected: Bool { state.withLock { $0.channel != nil } }
 
+    /// - Returns: false if the frame was dropped.
     func send(_ frame: PeerFrame) -> Bool {
-        guard let channel = state.withLock({ $0.channel }),
-            pendingBytes.load(ordering: .relaxed) <= PeerTransport.outboundBytesMax
-        else {
-            metrics.peerFramesDropped.add(1)
-            return false
-        }
-        let bytes = frame.encoded()
-        let count = bytes.count
-        let waiting = pendingBytes.wrappingAdd(count, ordering: .relaxed).newValue
-        // A single frame above the limit passes when nothing else waits.
-        guard waiting <= PeerTransport.outboundBytesMax || waiting == count else {
-            pendingBytes.wrappingSubtract(count, ordering: .relaxed)
-            metrics.peerFramesDropped.add(1)
-            return false
-        }
-        metrics.peerSentBytes.add(count)
-        let buffer = ByteBuffer(bytes: bytes)
-        if loop.inEventLoop, queuedFrames.load(ordering: .acquiring) == 0 {
-            write(buffer, to: channel)
-        } else {
-            queuedFrames.wrappingAdd(1, ordering: .acquiringAndReleasing)
-            loop.execute { [self] in
-                queuedFrames.wrappingSubtract(1, ordering: .acquiringAndReleasing)
-                write(buffer, to: channel)
-            }
-        }
+        guard enqueue(frame) else { return false }
+        flush()
         return true
     }
 
-    private func write(_ frame: ByteBuffer, to channel: any Channel) {
-        let count = frame.readableBytes
-        channel.writeAndFlush(frame).whenComplete { [self] _ in
-            pendingBytes.wrappingSubtract(count, ordering: .relaxed)
+    /// Queues a frame, which the next `flush` writes.
+    ///
+    /// - Returns: false if the frame was dropped.
+    func enqueue(_ frame: PeerFrame) -> Bool {
+        let limit: Int = PeerTransport.outboundBytesMax
+        guard state.withLock({ $0.channel != nil && $0.pendingBytes <= limit }) else {
+            metrics.peerFramesDropped.add(1)
+            return false
         }
+        let buffer = ByteBuffer(bytes: frame.encoded())
+        let count: Int = buffer.readableBytes
+        let isQueued: Bool = state.withLock { state in
+            // A single frame above the limit passes when nothing else waits.
+            guard state.channel != nil,
+                state.pendingBytes == 0 || state.pendingBytes + count <= limit
+            else { return false }
+            state.pendingBytes += count
+            state.queued.append(buffer)
+            return true
+        }
+        if isQueued { metrics.peerSentBytes.add(count) } else { metrics.peerFramesDropped.add(1) }
+        return isQueued
+    }
+
+    /// Wakes an event loop that the links share only once. It might otherwise preempt the caller after each link.
+    static func flush(_ links: [PeerLink]) {
+        if let loop = links.first?.loop, !loop.inEventLoop,
+            links.allSatisfy({ $0.loop === loop })
+        {
+            loop.execute { for link in links { link.flush() } }
+        } else {
+            for link in links { link.flush() }
+        }
+    }
+
+    /// Writes all queued frames with one system call.
+    private func flush() {
+        guard loop.inEventLoop else { return loop.execute { [self] in flush() } }
+        guard let channel = state.withLock({ $0.queued.isEmpty ? nil : $0.channel }) else { return }
+        let (frames, trackedBytes) = state.withLock { $0.takeQueued() }
+        guard let last = frames.last else { return }
+        var promise: EventLoopPromise<Void>?
+        if trackedBytes > 0 {
+            promise = loop.makePromise(of: Void.self)
+            promise?.futureResult.whenComplete { [self] _ in
+                state.withLock { $0.pendingBytes = max(0, $0.pendingBytes - trackedBytes) }
+            }
+        }
+        let pipeline = channel.pipeline.syncOperations
+        for frame in frames.dropLast() { pipeline.write(NIOAny(frame), promise: nil) }
+        pipeline.writeAndFlush(NIOAny(last), promise: promise)
     }
 
     func close() {

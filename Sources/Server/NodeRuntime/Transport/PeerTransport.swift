@@ -59,13 +59,21 @@ final class PeerTransport: Sendable {
         var addresses: [HostPort]
     }
 
-    fileprivate struct Links: Sendable {
-        var peer: Peer
-        var bulk: PeerLink
-        var urgent: PeerLink
-        var snapshots: PeerLink
+    fileprivate final class Links: Sendable {
+        let peer: Peer
+        let bulk: PeerLink
+        let urgent: PeerLink
+        let snapshots: PeerLink
         /// nil for the direct links.
-        var relay: Peer?
+        let relay: Peer?
+
+        init(peer: Peer, relay: Peer?, makeLink: () -> PeerLink) {
+            self.peer = peer
+            self.relay = relay
+            bulk = makeLink()
+            urgent = makeLink()
+            snapshots = makeLink()
+        }
 
         var all: [PeerLink] { [urgent, bulk, snapshots] }
     }
@@ -203,9 +211,7 @@ final class PeerTransport: Sendable {
 
     private func makeLinks(_ peer: Peer, through relay: Peer? = nil) -> Links {
         let tunnel = relay.map(makeTunnel)
-        return Links(
-            peer: peer, bulk: makeLink(peer, tunnel), urgent: makeLink(peer, tunnel),
-            snapshots: makeLink(peer, tunnel), relay: relay)
+        return Links(peer: peer, relay: relay) { makeLink(peer, tunnel) }
     }
 
     private func makeLink(_ peer: Peer, _ tunnel: Tunnel?) -> PeerLink {
@@ -229,6 +235,12 @@ final class PeerTransport: Sendable {
                     }
                 }
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+                // The default shrinks to the size of a heartbeat, and then needs several reads for an entry.
+                .childChannelOption(
+                    ChannelOptions.recvAllocator,
+                    value: AdaptiveRecvByteBufferAllocator(
+                        minimum: 16 << 10, initial: 16 << 10, maximum: 64 << 10)
+                )
                 .childChannelInitializer { [self] channel in
                     accepted.withLock { $0[ObjectIdentifier(channel)] = channel }
                     channel.closeFuture.whenComplete { _ in
@@ -279,18 +291,30 @@ final class PeerTransport: Sendable {
         guard !batch.forwards.isEmpty else { return }
         var refusal = NodeMessages(incarnation: own.incarnation)
         refusal.refusals = batch.forwards.map { ForwardRefused($0, .overloaded) }
-        _ = send(NodeBatch(to: node, messages: refusal))
+        _ = send([NodeBatch(to: node, messages: refusal)])
     }
 
     /// - Returns: the parts that were certainly not handed to the network.
-    func send(_ batch: NodeBatch) -> [NodeMessages] {
-        guard let links = dialled.withLock({ $0.route(to: batch.to) }) else {
-            return [batch.messages]
+    func send(_ batches: [NodeBatch]) -> [NodeBatch] {
+        var undelivered: [NodeBatch] = []
+        var used: [PeerLink] = []
+        func enqueue(_ part: NodeMessages, on link: PeerLink, to node: NodeID) {
+            if link.enqueue(.batch(part)) {
+                used.append(link)
+            } else {
+                undelivered.append(NodeBatch(to: node, messages: part))
+            }
         }
-        let (urgent, bulk) = batch.messages.parts()
-        var undelivered: [NodeMessages] = []
-        if let urgent, !links.urgent.send(.batch(urgent)) { undelivered.append(urgent) }
-        for part in bulk where !links.bulk.send(.batch(part)) { undelivered.append(part) }
+        for batch in batches {
+            guard let links = dialled.withLock({ $0.route(to: batch.to) }) else {
+                undelivered.append(batch)
+                continue
+            }
+            let (urgent, bulk) = batch.messages.parts()
+            if let urgent { enqueue(urgent, on: links.urgent, to: batch.to) }
+            for part in bulk { enqueue(part, on: links.bulk, to: batch.to) }
+        }
+        PeerLink.flush(used)
         return undelivered
     }
 
