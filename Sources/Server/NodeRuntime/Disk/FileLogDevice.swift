@@ -176,7 +176,11 @@ package final class FileLogDevice: LogDevice {
         guard let (segment, offset) = ahead.withLock({ $0.next() }) else { return }
         let file = try file(of: segment, for: .write)
         var stretch = Bytes(repeating: 0, count: SpaceAhead.stretchBytes)
+        // Readahead would cache the stretch in large folios, and each small append and its sync visit every block
+        // of their folio. The advice changes no result, so its failure does not matter.
+        _ = posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_RANDOM)
         let count = pread(file.descriptor, &stretch, stretch.count, off_t(offset))
+        _ = posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_NORMAL)
         // Nothing is read behind the segment's end, or where the disk fails. A write may find no room on a
         // file system that writes to new places. The log does without.
         guard count > 0, stretch.withUnsafeBytes({ Sector.isZero($0) }),
