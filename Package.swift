@@ -294,7 +294,7 @@ let package = Package(
             dependencies: [
                 "Cryptography", "FHIRCore", "FHIRDatabase", "FHIRSearch", "FHIRServer",
                 "FHIRValidation", "JSON", "NHSRecords", "Primitives", "RecordModel", "RecordStore",
-                "Sealing",
+                "Sealing", "Threading",
             ],
             swiftSettings: strict),
         .target(

@@ -34,11 +34,18 @@ package final class Ticker: Sendable {
     @discardableResult
     package static func sleep(about interval: Duration) async -> Bool {
         if let ticks = UInt64(exactly: interval / period), ticks > 0 {
-            await shared.sleep(ticks: ticks)
+            await shared.sleep(until: dueTick(after: shared.currentTick, ticks: ticks))
         } else {
             try? await Task.sleep(for: interval)
         }
         return !Task.isCancelled
+    }
+
+    /// Waits for a timeout that is usually cancelled. The timer of a cancelled `Task.sleep` stays, and wakes two
+    /// threads when it expires. This sleep leaves nothing, but rounds `duration` up to a multiple of `period`, and may
+    /// last about one more. It also ends when the task is cancelled.
+    package static func sleep(atLeast duration: Duration) async {
+        await shared.sleep(until: shared.currentTick + 1 + UInt64((duration / period).rounded(.up)))
     }
 
     /// The tick that ends a sleep. Whole and half seconds are preferred, so that most tasks meet there.
@@ -49,9 +56,8 @@ package final class Ticker: Sendable {
 
     private var currentTick: UInt64 { (monotonicNanoseconds() - start) / Self.tickNanoseconds }
 
-    private func sleep(ticks: UInt64) async {
+    private func sleep(until tick: UInt64) async {
         let id = lastID.add(1, ordering: .relaxed).newValue
-        let tick = Self.dueTick(after: currentTick, ticks: ticks)
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 sleepers.withLock { $0[id] = Sleeper(tick: tick, continuation: continuation) }

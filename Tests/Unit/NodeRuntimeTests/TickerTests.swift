@@ -39,6 +39,15 @@ import Threading
         #expect(ContinuousClock.now - start >= .milliseconds(30))
     }
 
+    @Test func aTimeoutIsNeverEarlyAndEndsWithItsTask() async {
+        let start = ContinuousClock.now
+        await Ticker.sleep(atLeast: Ticker.period)
+        #expect(ContinuousClock.now - start >= Ticker.period)
+        let sleeper = Task { await Ticker.sleep(atLeast: .seconds(1_024)) }
+        sleeper.cancel()
+        await sleeper.value
+    }
+
     @Test(arguments: [0, 20])
     func cancellationEndsASleep(afterMilliseconds delay: Int) async throws {
         let sleeper = Task { await Ticker.sleep(about: .seconds(1_024)) }

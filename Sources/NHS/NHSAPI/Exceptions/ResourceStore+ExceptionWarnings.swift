@@ -4,6 +4,7 @@ import FHIRServer
 import JSON
 import NHSRecords
 import RecordModel
+import Threading
 
 /// What the other APIs say of exceptions. None of this makes a request fail.
 extension ResourceStore {
@@ -53,7 +54,7 @@ extension ResourceStore {
                 try? await ExceptionRequest(.affected, [.string(number)]).send(by: caller).first
             }
             group.addTask {
-                try? await Task.sleep(for: Self.checkWaitMax)
+                await Ticker.sleep(atLeast: Self.checkWaitMax)
                 return .none
             }
             defer { group.cancelAll() }

@@ -2,6 +2,7 @@ import FHIRSearch
 import FHIRServer
 import JSON
 import NHSRecords
+import Threading
 
 /// Compares the Patient in a message with PDS as it is now, so a correction there ends a warning.
 extension ResourceStore {
@@ -45,7 +46,7 @@ extension ResourceStore {
         let patient: ResolvedPatient? = await withTaskGroup(of: ResolvedPatient?.self) { group in
             group.addTask { try? await read { try $0.relative(number, withDetails: true) } }
             group.addTask {
-                try? await Task.sleep(for: Self.optionalLookupTimeMax)
+                await Ticker.sleep(atLeast: Self.optionalLookupTimeMax)
                 return nil
             }
             defer { group.cancelAll() }
