@@ -14,14 +14,18 @@ enum Soundex {
 
     /// - Parameter word: folded.
     static func code(of word: ArraySlice<UInt8>) -> [UInt8] {
-        let letters = word.filter { (UInt8(ascii: "a")...UInt8(ascii: "z")).contains($0) }
-        guard let first = letters.first else { return Array(word) }
-        var (code, previous) = ([first], digit(first))
-        for next in letters.dropFirst().map(digit) where next != UInt8(ascii: "-") {
-            if next != previous, next != UInt8(ascii: "0") { code.append(next) }
+        var code = [UInt8](repeating: UInt8(ascii: "0"), count: 4)
+        var (count, previous): (Int, UInt8) = (0, 0)
+        for letter in word where letter &- UInt8(ascii: "a") < 26 && count < code.count {
+            let next: UInt8 = digit(letter)
+            if count > 0, next == UInt8(ascii: "-") { continue }
+            if count == 0 || next != previous && next != UInt8(ascii: "0") {
+                code[count] = count == 0 ? letter : next
+                count += 1
+            }
             previous = next
         }
-        return Array((code + "000".utf8).prefix(4))
+        return count == 0 ? Array(word) : code
     }
 
     private static func digit(_ letter: UInt8) -> UInt8 { digits[Int(letter - UInt8(ascii: "a"))] }

@@ -79,6 +79,24 @@ package struct Demographics: Sendable {
         }
     }
 
+    /// It may lack the details that do not affect the trace's score, which saves parsing them.
+    package init(_ patient: Resource, comparedBy trace: Trace) {
+        let members: JSONObject = patient.members { stored in
+            var names: [String] = ["name", "birthDate"]
+            if stored["meta"]?.mayHaveRestriction == true { names.append("meta") }
+            if let gender = trace.gender {
+                names.append("gender")
+                if stored["gender"]?.isString(gender) != true { names.append("extension") }
+            }
+            if trace.death != nil { names.append("deceasedDateTime") }
+            if trace.postcode != nil { names.append("address") }
+            if trace.phone != nil || trace.email != nil { names.append("telecom") }
+            if trace.practice != nil { names.append("generalPractitioner") }
+            return stored.parsed(members: names)
+        }
+        self.init(members)
+    }
+
     static func names(of patient: JSONObject) -> [Name] {
         var names: [Name] = []
         let listed = patient["name"]?.array ?? []
@@ -160,4 +178,9 @@ package struct Demographics: Sendable {
             return Int(rest < 0 ? days - 1 : days)
         }
     }
+}
+
+extension CompactJSON.Value {
+    /// Of a `meta`. Nearly every record has only the label `U`, which is the same as none.
+    var mayHaveRestriction: Bool { containsMember(named: "code") { !$0.isString("U") } }
 }

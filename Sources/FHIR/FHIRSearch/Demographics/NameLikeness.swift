@@ -67,6 +67,10 @@ package enum NameLikeness {
 
     /// The name without punctuation, followed by its parts if it has several.
     private static func spellings(_ name: Bytes) -> [Bytes] {
+        // Most names are one word, and all separators are below the digits.
+        if !name.isEmpty, name.count <= bytesMax, name.allSatisfy({ $0 >= UInt8(ascii: "0") }) {
+            return [name]
+        }
         let parts = name.prefix(bytesMax)
             .filter { $0 != UInt8(ascii: "'") && $0 != UInt8(ascii: ".") }
             .split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "-") }.map(Bytes.init)
@@ -86,19 +90,24 @@ package enum NameLikeness {
 
     /// Insertions, deletions, substitutions and swaps of neighbours (optimal string alignment).
     private static func distance(_ a: Bytes, _ b: Bytes) -> Int {
-        var (older, last) = ([Int](), Array(0...b.count))
+        let width: Int = b.count + 1
+        var costs = [Int](repeating: 0, count: 3 * width)
+        // The offsets of three rows, which take turns.
+        var (older, last, row): (Int, Int, Int) = (0, width, 2 * width)
+        for j in 0..<width { costs[last + j] = j }
         for i in a.indices {
-            var row = [i + 1]
-            row.reserveCapacity(b.count + 1)
+            costs[row] = i + 1
             for j in b.indices {
-                var cost = min(last[j + 1] + 1, row[j] + 1, last[j] + (a[i] == b[j] ? 0 : 1))
+                let replacing: Int = costs[last + j] + (a[i] == b[j] ? 0 : 1)
+                let skipping: Int = min(costs[last + j + 1], costs[row + j]) + 1
+                var cost: Int = min(replacing, skipping)
                 if i > 0, j > 0, a[i] == b[j - 1], a[i - 1] == b[j] {
-                    cost = min(cost, older[j - 1] + 1)
+                    cost = min(cost, costs[older + j - 1] + 1)
                 }
-                row.append(cost)
+                costs[row + j + 1] = cost
             }
-            (older, last) = (last, row)
+            (older, last, row) = (last, row, older)
         }
-        return last[b.count]
+        return costs[last + b.count]
     }
 }

@@ -97,7 +97,8 @@ package struct Trace: Sendable {
         guard isFuzzy else { return mean(family: stored, given: first, by: Self.literalNameScore) }
         let straight = mean(family: stored, given: first, by: NameLikeness.score)
         let transposed = mean(family: first, given: stored, by: NameLikeness.score)
-        return [straight, transposed.map { $0 * Self.transposedFactor }].compactMap { $0 }.max()
+        guard let transposed else { return straight }
+        return max(straight ?? 0, transposed * Self.transposedFactor)
     }
 
     /// Without a family name, the index finds the candidates by their postcode, so that a middle name can match.

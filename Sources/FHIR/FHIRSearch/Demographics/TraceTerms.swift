@@ -161,7 +161,8 @@ enum TraceTerms {
 }
 
 extension SearchView {
-    /// Calls `body` with each Patient that matches, and its score, until it returns false.
+    /// Calls `body` with each Patient that matches, its `Demographics(_:comparedBy:)` and its score, until it returns
+    /// false.
     ///
     /// - Parameter now: microseconds since 1970.
     /// - Throws: `SearchError.tooCostly` if there are too many candidates.
@@ -170,8 +171,13 @@ extension SearchView {
     )
         throws
     {
-        let criteria = TraceTerms.filters(for: trace).map {
-            Criterion(matches: { _ in true }, filters: $0)
+        // The score decides, so a term is enough for these criteria, and the search parses no candidate.
+        let criteria: [Criterion] = TraceTerms.filters(for: trace).map { filters in
+            Criterion(
+                matches: { _ in true },
+                filters: filters.map {
+                    TermFilter(range: $0.range, accepts: $0.accepts, isExact: true)
+                })
         }
         guard var selection = try selection("Patient", criteria) else { return }
         // Trace terms join a name to the birth date, so a damaged Patient that has lost either has none.
@@ -179,9 +185,9 @@ extension SearchView {
             prefix: Bytes("Patient/".utf8), having: criteria.flatMap(\.clauses)
         ) { trace.contradicts(Demographics($0)) }
         let stoppedAt = try visit(selection, streams: false) { hit in
-            let patient = try hit.resource(in: self)
+            let patient = try hit.resource(in: self, form: .index)
             guard NHSNumber.isValid(patient.key.id) else { return true }
-            let details = Demographics(patient.tree)
+            let details = Demographics(patient, comparedBy: trace)
             guard let score = trace.score(of: details, at: now) else { return true }
             patientRecords.remember(found: patient)
             return try body(patient, details, score)

@@ -52,10 +52,7 @@ package struct PatientIdentity: Hashable, Sendable {
             members = patient.members { stored in
                 var members: JSONObject = stored.parsed(
                     members: ["link", "deceasedBoolean", "deceasedDateTime"])
-                // Nearly every record has only the label `U`, which is the same as none.
-                if let meta = stored["meta"],
-                    meta.containsMember(named: "code", where: { !$0.isString("U") })
-                {
+                if let meta = stored["meta"], meta.mayHaveRestriction {
                     members["meta"] = meta.parsed
                 }
                 if let extensions = stored["extension"], extensions.isArray,

@@ -18,31 +18,50 @@ extension DemographicsAPI {
         { store, _ in
             try await store.read { view in
                 let (record, people) = try PatientRecord.withRelatedPeople(number, in: view, store)
-                var entries: [JSONValue] = []
+                var entries: [Entry] = []
                 for person in people {
                     guard let shown = try Self.shown(person, of: record, in: view, store) else {
                         continue
                     }
                     let url =
                         "\(call.request.base)/Patient/\(record.number)/RelatedPerson/\(person.id)"
-                    entries.append(["fullUrl": .string(url), "resource": shown])
+                    entries.append(Entry(url: url, resource: shown.serialized()))
                 }
                 return FacadeResponse(
-                    200, Self.bundle(entries, store), headers: ["ETag": "W/\"\(record.version)\""])
+                    200, text: Self.bundle(entries, store),
+                    headers: ["ETag": "W/\"\(record.version)\""])
             }
         }
     }
 
-    static func bundle(_ entries: [JSONValue], _ store: ResourceStore) -> JSONValue {
-        let time: String = PatientView.time(microseconds: Int64(clamping: store.now))
-        var members: [JSONObject.Member] = []
-        members.reserveCapacity(5)
-        members.append(JSONObject.Member("resourceType", "Bundle"))
-        members.append(JSONObject.Member("type", "searchset"))
-        members.append(JSONObject.Member("timestamp", .string(time)))
-        members.append(JSONObject.Member("total", .number(String(entries.count))))
-        if !entries.isEmpty { members.append(JSONObject.Member("entry", .array(entries))) }
-        return .object(JSONObject(members))
+    /// An entry of a searchset.
+    struct Entry {
+        var url: String
+        /// A JSON number.
+        var score: String?
+        /// Compact JSON.
+        var resource: [UInt8]
+    }
+
+    /// A searchset, as compact JSON.
+    static func bundle(_ entries: [Entry], _ store: ResourceStore) -> [UInt8] {
+        var text: [UInt8] = []
+        text.reserveCapacity(entries.reduce(128) { $0 + $1.resource.count + 192 })
+        func add(_ part: String) { text.append(contentsOf: part.utf8) }
+        add(#"{"resourceType":"Bundle","type":"searchset","timestamp":""#)
+        add(PatientView.time(microseconds: Int64(clamping: store.now)))
+        add(#"","total":"#)
+        add(String(entries.count))
+        for (index, entry) in entries.enumerated() {
+            add(index == 0 ? #","entry":[{"fullUrl":"# : #",{"fullUrl":"#)
+            JSONValue.string(entry.url).write(into: &text)
+            if let score = entry.score { add(#","search":{"score":\#(score)}"#) }
+            add(#","resource":"#)
+            text += entry.resource
+            add("}")
+        }
+        add(entries.isEmpty ? "}" : "]}")
+        return text
     }
 
     /// A related person may be a restricted patient, whose address must not leak through a relative's record.

@@ -1,7 +1,6 @@
 import AccessModel
 import FHIRSearch
 import FHIRServer
-import JSON
 import NHSRecords
 import NHSStore
 import RecordModel
@@ -22,15 +21,12 @@ extension DemographicsAPI {
             let matches = try await store.read {
                 try Self.matches(query, most: most, at: now, in: $0)
             }
-            let entries = matches.map { record, score -> JSONValue in
-                [
-                    "fullUrl": .string("\(call.request.base)/Patient/\(record.number)"),
-                    "search": ["score": .number(Self.text(score))],
-                    "resource": record.view(
-                        of: record.resource, version: record.version, for: .search(at: now), store),
-                ]
+            let entries: [Entry] = matches.map { record, score -> Entry in
+                Entry(
+                    url: "\(call.request.base)/Patient/\(record.number)", score: Self.text(score),
+                    resource: record.text(for: .search(at: now), store))
             }
-            return FacadeResponse(200, Self.bundle(entries, store))
+            return FacadeResponse(200, text: Self.bundle(entries, store))
         }
     }
 

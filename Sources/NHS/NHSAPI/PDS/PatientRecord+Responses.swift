@@ -11,15 +11,20 @@ import RecordModel
 
 /// The responses that show a patient.
 extension PatientRecord {
-    /// The response to a read. Only an unrestricted patient's is copied from the stored text.
+    /// The response to a read.
     func response(_ store: ResourceStore) -> FacadeResponse {
-        guard let stored = store.discloseText(of: resource, about: patient),
-            let text = PatientView.text(ofUnrestricted: stored, version: version.rawValue)
-        else {
-            return FacadeResponse(
-                200, view(of: resource, version: version, store), headers: Self.headers(version))
+        FacadeResponse(200, text: text(for: .retrieval, store), headers: Self.headers(version))
+    }
+
+    /// PDS's view of the record, as compact JSON. Only an unrestricted patient's is copied from the stored text.
+    func text(for detail: PatientView.Detail, _ store: ResourceStore) -> Bytes {
+        if let stored = store.discloseText(of: resource, about: patient),
+            let spliced = PatientView.text(
+                ofUnrestricted: stored, version: version.rawValue, for: detail)
+        {
+            return spliced
         }
-        return FacadeResponse(200, text: text, headers: Self.headers(version))
+        return view(of: resource, version: version, for: detail, store).serialized()
     }
 
     /// PDS's view of a version of one of the patient's records.

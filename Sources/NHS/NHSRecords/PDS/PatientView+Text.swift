@@ -22,7 +22,26 @@ extension PatientView {
             case .computed: false
             }
         }
+
+        /// How much of a member's retrieved view a search shows.
+        func share(of value: CompactJSON.Value) -> Share {
+            func ifEach(_ isShown: (CompactJSON.Value) -> Bool) -> Share {
+                value.allSatisfy(isShown) ? .all : .unknown
+            }
+            switch self {
+            case .list(.name): return ifEach { $0["use"]?.isString("usual") == true }
+            case .list(.address): return ifEach { $0["use"]?.isString("home") == true }
+            case .list(.telecom): return ifEach { $0["period"]?["end"] == nil }
+            case .list(.extension):
+                let url: String = PatientShapes.deathNotification
+                let hasNotice: Bool = value.contains { $0["url"]?.isString(url) == true }
+                return hasNotice ? .unknown : .nothing
+            default: return value.isNamed("managingOrganization") ? .nothing : .all
+            }
+        }
     }
+
+    private enum Share { case all, nothing, unknown }
 
     /// The members that follow `meta` in a view, in their order.
     private static let fields: [(name: String, rule: Rule)] = [
@@ -40,19 +59,21 @@ extension PatientView {
     private static let metaEnd: [UInt8] =
         Array(#"","security":"#.utf8) + unrestrictedSecurity.serialized() + Array("}".utf8)
 
-    /// The bytes of `resource(_:version:confidentiality:)` for the retrieval of an unrestricted patient; nil if the
-    /// Patient has no id.
-    package static func text(ofUnrestricted stored: CompactJSON, version: Int64) -> [UInt8]? {
+    /// The bytes of `resource(_:version:confidentiality:for:)` for an unrestricted patient; nil if the Patient has no
+    /// id.
+    package static func text(
+        ofUnrestricted stored: CompactJSON, version: Int64, for detail: Detail = .retrieval
+    ) -> [UInt8]? {
         withUnsafeTemporaryAllocation(of: CompactJSON.Value?.self, capacity: fields.count) {
             copied in
             copied.initialize(repeating: nil)
-            return stored.read { text(ofUnrestricted: $0, version: version, copied) }
+            return stored.read { text(ofUnrestricted: $0, version: version, detail, copied) }
         }
     }
 
     /// - Parameter copied: receives, for each field, the member that is shown as it is stored.
     private static func text(
-        ofUnrestricted patient: CompactJSON.Value, version: Int64,
+        ofUnrestricted patient: CompactJSON.Value, version: Int64, _ detail: Detail,
         _ copied: UnsafeMutableBufferPointer<CompactJSON.Value?>
     ) -> [UInt8]? {
         guard let id = patient["id"] else { return nil }
@@ -63,7 +84,9 @@ extension PatientView {
             var index: Int = 0
             while index < fields.count, !member.isNamed(fields[index].name) { index += 1 }
             guard index < fields.count else { continue }
-            if fields[index].rule.keeps(member) {
+            let share: Share = detail == .retrieval ? .all : fields[index].rule.share(of: member)
+            if share == .nothing { continue }
+            if share == .all, fields[index].rule.keeps(member) {
                 copied[index] = member
             } else {
                 changed.append(fields[index].name)
@@ -73,7 +96,8 @@ extension PatientView {
             changed.isEmpty
             ? nil
             : resource(
-                patient.parsed(members: changed), version: version, confidentiality: .unrestricted)
+                patient.parsed(members: changed), version: version, confidentiality: .unrestricted,
+                for: detail)
 
         var text: [UInt8] = []
         text.reserveCapacity(patient.bytes.count + 256)

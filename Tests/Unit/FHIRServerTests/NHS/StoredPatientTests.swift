@@ -113,6 +113,12 @@ import Testing
             let view: JSONValue = PatientView.resource(
                 tree, version: 7, confidentiality: .unrestricted)
             #expect(text == view.serialized(), "\(String(decoding: stored.text, as: UTF8.self))")
+            let search: PatientView.Detail = .search(at: 1_700_000_000_000_000)
+            let found: JSONValue = PatientView.resource(
+                tree, version: 7, confidentiality: .unrestricted, for: search)
+            #expect(
+                PatientView.text(ofUnrestricted: stored, version: 7, for: search)
+                    == found.serialized(), "\(String(decoding: stored.text, as: UTF8.self))")
             spliced += 1
         }
         #expect(spliced > 700)
@@ -135,6 +141,22 @@ import Testing
             #expect(
                 PatientIdentity.successor(of: found.members)
                     == PatientIdentity.successor(of: parsed.tree), comment)
+            let whole = Demographics(parsed.tree)
+            var trace = Trace(birth: Trace.allDays)
+            trace.family = whole.names.first?.family
+            trace.gender = indexed % 2 == 0 ? "male" : "female"
+            trace.isFuzzy = indexed % 3 == 0
+            switch indexed % 7 {
+            case 0: trace.postcode = whole.postcodes.first?.value
+            case 1: trace.phone = whole.phones.first?.value
+            case 2: trace.email = whole.emails.first?.value
+            case 3: trace.practice = whole.practices.first
+            case 4: trace.death = Trace.allDays
+            default: break
+            }
+            let compared = Demographics(lazy, comparedBy: trace)
+            #expect(compared.confidentiality == whole.confidentiality, comment)
+            #expect(trace.score(of: compared, at: 0) == trace.score(of: whole, at: 0), comment)
             #expect(lazy.tree == parsed.tree, comment)
             if lazy.index != nil { indexed += 1 }
         }
