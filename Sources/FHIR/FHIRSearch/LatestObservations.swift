@@ -1,26 +1,38 @@
 import FHIRCore
+import FHIRPath
 import JSON
 import Primitives
 
 extension SearchView {
+    /// The members of an Observation that decide whether it is among the latest.
+    private static let rankingMembers: [String] = [
+        "resourceType", "code", "subject", "issued", "effectiveDateTime", "effectivePeriod",
+        "effectiveTiming", "effectiveInstant",
+    ]
+
     /// For `$lastn`: the keys of each subject's newest Observations of each code, with those that tie with the last.
     func latestObservations(_ criteria: [Criterion], max: Int) throws -> Set<Bytes> {
         let date = Parameter.standard("date", of: "Observation")
         var kinds = ObservationKinds()
         var found: [(key: Bytes, kind: Int, end: Int64, earliestEnd: Int64, latestEnd: Int64)] = []
         guard let selection = try selection("Observation", criteria) else { return [] }
+        var last: (reference: JSONValue, subject: String)?
         try visitAll(selection, streams: false) { hit in
-            let resource = try hit.resource(in: self)
+            let resource: Resource = try hit.resource(in: self, form: .index)
+            let tree: JSONObject = resource.members { $0.parsed(members: Self.rankingMembers) }
+            let node: FHIRNode = FHIRNode(resource: .object(tree)) ?? resource.node
             var (end, earliestEnd) = (Int64.min, Int64.max)
-            for case .date(let span) in date?.values(in: resource.node, zone: zone) ?? [] {
+            for case .date(let span) in date?.values(in: node, zone: zone) ?? [] {
                 end = span.lastKnown
                 // A date without a time ties with every time of that day.
                 earliestEnd =
-                    resource.tree["effectiveDateTime"]?.string == nil ? end : span.lower + 1
+                    tree["effectiveDateTime"]?.string == nil ? end : span.lower + 1
             }
-            let kind = kinds.add(resource.tree["code"] ?? .null, subject: try subject(of: resource))
+            let reference: JSONValue = tree["subject"] ?? .null
+            if last?.reference != reference { last = (reference, try subject(named: reference)) }
+            let kind: Int = kinds.add(tree["code"] ?? .null, subject: last?.subject ?? "")
             // A result with no other time may be as new as its issue, but hides none by that.
-            let issued: Int64? = resource.tree["issued"]?.string.flatMap { DateInterval($0)?.upper }
+            let issued: Int64? = tree["issued"]?.string.flatMap { DateInterval($0)?.upper }
             found.append((hit.key, kind, end, earliestEnd, end == .min ? issued ?? end : end))
             return true
         }
@@ -38,8 +50,7 @@ extension SearchView {
         return keys
     }
 
-    private func subject(of observation: Resource) throws -> String {
-        let reference = observation.tree["subject"] ?? .null
+    private func subject(named reference: JSONValue) throws -> String {
         let patients = try patientRecords.patients(named: reference).sorted().joined(separator: ",")
         let named = reference["reference"] ?? reference["identifier"] ?? reference
         return patients.isEmpty ? String(decoding: named.serialized(), as: UTF8.self) : patients

@@ -29,10 +29,32 @@ struct ObservationKinds {
     /// An Observation with more is grouped by its text, because each pair of codings is compared.
     private static let codingsMax = 32
 
-    private var observations: [(codes: Set<Code>, text: Code?)] = []
+    private struct Spelling: Hashable {
+        var subject: String
+        var concept: [UInt8]
+    }
+
+    /// Each distinct concept of each subject.
+    private var concepts: [(codes: Set<Code>, text: Code?)] = []
+    private var indexBySpelling: [Spelling: Int] = [:]
+    /// Indices into `concepts`.
+    private var observations: [Int] = []
 
     /// - Returns: the Observation's index in `groups()`.
     mutating func add(_ concept: JSONValue, subject: String) -> Int {
+        let spelling = Spelling(subject: subject, concept: concept.serialized())
+        let index: Int = indexBySpelling[spelling] ?? concepts.count
+        if index == concepts.count {
+            indexBySpelling[spelling] = index
+            concepts.append(Self.codes(of: concept, subject: subject))
+        }
+        observations.append(index)
+        return observations.count - 1
+    }
+
+    private static func codes(of concept: JSONValue, subject: String)
+        -> (codes: Set<Code>, text: Code?)
+    {
         var (codes, text): (Set<Code>, String?) = ([], concept["text"]?.string)
         for coding in concept["coding"]?.array ?? [] {
             guard let code = coding["code"]?.string else { continue }
@@ -46,13 +68,12 @@ struct ObservationKinds {
         let named: Code? = text.flatMap {
             Self.isPlaceholder($0, in: "") ? nil : Code(subject: subject, code: $0)
         }
-        observations.append((codes.count > Self.codingsMax ? [] : codes, named))
-        return observations.count - 1
+        return (codes.count > Self.codingsMax ? [] : codes, named)
     }
 
     /// The group of each Observation, by union-find.
     func groups() -> [Int] {
-        var (parents, last) = (Array(observations.indices), [Code: Int]())
+        var (parents, last) = (Array(concepts.indices), [Code: Int]())
         func root(of start: Int) -> Int {
             var index = start
             while parents[index] != index {
@@ -62,16 +83,21 @@ struct ObservationKinds {
             return index
         }
         let broad = broadCodes()
-        for (index, observation) in observations.enumerated() {
-            var codes = observation.codes.filter { !broad.contains($0) }
-            if codes.isEmpty, let text = observation.text { codes = [text] }
+        var unnamed: Set<Int> = []
+        for (index, concept) in concepts.enumerated() {
+            var codes = concept.codes.filter { !broad.contains($0) }
+            if codes.isEmpty, let text = concept.text { codes = [text] }
+            if codes.isEmpty { unnamed.insert(index) }
             for code in codes {
                 guard let other = last.updateValue(index, forKey: code) else { continue }
                 let joined = root(of: other)
                 parents[joined] = index
             }
         }
-        return observations.indices.map(root)
+        // Nothing shows that two Observations without a name measure the same thing.
+        return observations.enumerated().map { number, index -> Int in
+            unnamed.contains(index) ? concepts.count + number : root(of: index)
+        }
     }
 
     /// The codes whose Observations differ in their other codes, as a panel's do.
@@ -79,7 +105,7 @@ struct ObservationKinds {
     private func broadCodes() -> Set<Code> {
         var common: [Code: [String?: Set<Code>]] = [:]
         var broad: Set<Code> = []
-        for codes in Set(observations.map(\.codes)) {
+        for codes in Set(concepts.map(\.codes)) {
             for (system, translations) in Dictionary(grouping: codes, by: \.system) {
                 for code in codes
                 where Self.standardSystems.contains(system)
@@ -92,7 +118,7 @@ struct ObservationKinds {
                 }
             }
         }
-        let sets: [(all: Set<Code>, deciding: Set<Code>)] = Set(observations.map(\.codes)).map {
+        let sets: [(all: Set<Code>, deciding: Set<Code>)] = Set(concepts.map(\.codes)).map {
             ($0, $0.filter { Self.standardSystems.contains($0.system) })
         }
         let local = sets.filter { $0.deciding.isEmpty }.map { (all: $0.all, deciding: $0.all) }
