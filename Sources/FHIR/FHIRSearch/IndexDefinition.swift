@@ -7,8 +7,8 @@ import RecordModel
 import RecordStore
 
 /// The rules by which a generation of the index computes its terms. It is stored with the index, so every node uses
-/// the same ones.
-package struct IndexDefinition: Sendable {
+/// the same ones. It is a class because every view and every write takes a copy.
+package final class IndexDefinition: Sendable {
     /// The extractor's version. Raise it, at a new cluster level, when any resource would get other terms.
     static let version: Int = 5
     /// A write of a resource with more terms is refused, because a group applies nothing else while it stores them.
@@ -17,11 +17,11 @@ package struct IndexDefinition: Sendable {
     /// Of one resource's terms, with repeats and two bytes for each length. One step of the indexer then fits into a log entry.
     package static let termBytesMax: Int = 24 << 20
 
-    private(set) var specs: [ParameterSpec] = []
-    private var custom: [String: [Parameter]] = [:]
+    let specs: [ParameterSpec]
+    private let custom: [String: [Parameter]]
     /// The digests of the custom parameters that were completely indexed when the pass began; nil if not even the
     /// standard parameters were.
-    private(set) var inherited: Set<UInt64>?
+    let inherited: Set<UInt64>?
     package let zone: LocalZone
     /// Whether some entries had the date terms of another zone when the pass began.
     let changesZone: Bool
@@ -29,7 +29,7 @@ package struct IndexDefinition: Sendable {
     let changes: IndexChanges
     /// The same in every release of one `version`, so they are not stored.
     private let services: ServiceTerms
-    package private(set) var generation: UInt64 = 0
+    package let generation: UInt64
 
     init(
         _ specs: [ParameterSpec], _ services: ServiceTerms, inherited: Set<UInt64>?,
@@ -49,20 +49,22 @@ package struct IndexDefinition: Sendable {
         let omitted = Bytes(unindexed.names.sorted().joined(separator: " ").utf8)
         generation = fingerprint(
             [Term.bytes(UInt64(Self.version)), digests, zoneBytes, omitted].joined())
+        var custom: [String: [Parameter]] = [:]
         for spec in specs {
             if let parameter = try? Parameter(custom: spec) {
                 custom[spec.type, default: []].append(parameter)
             }
         }
+        self.custom = custom
     }
 
     /// With R4's parameters only.
-    package init(_ services: ServiceTerms) {
+    package convenience init(_ services: ServiceTerms) {
         self.init([], services, inherited: nil, unindexed: UnindexedParameters())
     }
 
     /// nil for a definition of another extractor version. The base then has no usable index, and the leader builds one.
-    package init?(decoding bytes: Bytes, _ services: ServiceTerms) {
+    package convenience init?(decoding bytes: Bytes, _ services: ServiceTerms) {
         guard let json = try? JSONParser.parse(bytes),
             json["version"] == .number("\(Self.version)"),
             let listed = json["parameters"]?.array, let zone = LocalZone(json["zone"])

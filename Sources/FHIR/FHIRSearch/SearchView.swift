@@ -91,26 +91,26 @@ package final class SearchView {
     var dependencies: [DerivedGuard] = []
 
     /// For the audit log: by reference parameter, the patients that all of its chains matched, where those were few.
-    package internal(set) var chainedPatients: [String: Set<String>] = [:]
+    package internal(set) var chainedPatients: [String: Set<String>] = .init()
 
     /// For a reader of changes: the remains of resources that were erased after the view's state. They keep the
     /// resources that they linked to in their records.
-    package var erased: [Bytes: [Resource]] = [:]
+    package var erased: [Bytes: [Resource]] = .init()
     /// By key prefix, and then by the key of a patient or of a link's target.
-    var unindexedByTarget: [Bytes: [Bytes: [Hit]]] = [:]
+    var unindexedByTarget: [Bytes: [Bytes: [Hit]]] = .init()
 
     /// A view has one or two.
     var patientRecordsByBase: [PatientRecords] = []
     /// By type and key.
-    var sortChains: [[String]: SortChain] = [:]
-    var computedTerms: [Bytes: DerivedTerms] = [:]
+    var sortChains: [[String]: SortChain] = .init()
+    var computedTerms: [Bytes: DerivedTerms] = .init()
 
     private var retainedBytes = 0
     private var conceptCount: Int = 0
     private var replaced: [Bytes]?
-    private var unindexedByPrefix: [Bytes: [Hit]] = [:]
-    private var outlinedByPrefix: [Bytes: [(key: Bytes, terms: TermOutline)]] = [:]
-    private var customByCode: [String: [Parameter]] = [:]
+    private var unindexedByPrefix: [Bytes: [Hit]] = .init()
+    private var outlinedByPrefix: [Bytes: [(key: Bytes, terms: TermOutline)]] = .init()
+    private var customByCode: [String: [Parameter]] = .init()
 
     /// - Parameters:
     ///   - revision: nil for the newest.

@@ -2,7 +2,7 @@
 /// nor hashes.
 struct SmallCache<Key: Hashable, Value> {
     private var first: (key: Key, value: Value)?
-    private var others: [Key: Value] = [:]
+    private var others: [Key: Value] = .init()
 
     var count: Int { first == nil ? 0 : 1 + others.count }
 

@@ -44,7 +44,9 @@ package final class StateMemo: Sendable {
 
     /// Includes the records whose indexing has failed. The memo must describe the reader.
     func unindexedKeys(prefix: Bytes, limit: Int, _ reader: RecordReader) throws -> [Bytes] {
-        if indexedPrefixes.withLock({ $0.contains(prefix) }) { return [] }
+        if try indexedPrefixes.withLock({ $0.contains(prefix) }) || reader.hasNoUnindexedKeys() {
+            return []
+        }
         let keys = try reader.unindexedKeys(prefix: prefix, failed: true, limit: limit)
         if keys.isEmpty { indexedPrefixes.withLock { $0.append(prefix) } }
         return keys

@@ -61,7 +61,7 @@ extension SearchView {
         guard case .read(let isOptimistic, let judge) = policy.holds else {
             return show(to: policy.audience, behind: nil)
         }
-        holdReads = try HoldReads(of: self, isOptimistic: isOptimistic)
+        holdReads = try HoldReads.of(self, isOptimistic: isOptimistic)
         show(to: policy.audience, behind: holdReads == nil ? nil : judge())
     }
 

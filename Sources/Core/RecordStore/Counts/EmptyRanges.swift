@@ -2,7 +2,7 @@ import Primitives
 import RecordModel
 
 /// The ranges of a shard's rows that a reader has found empty, and that no batch has written to since
-/// (docs/formats/record-tables.md). Reads that nearly always find nothing then need no lookup.
+/// (docs/decisions/0056-one-pass-requests.md). Reads that nearly always find nothing then need no lookup.
 ///
 /// Invariants:
 /// 1. A range that is empty from an entry has no row in any view at that entry or a later one.

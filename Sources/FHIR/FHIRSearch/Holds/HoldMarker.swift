@@ -50,6 +50,7 @@ package struct HoldMarker: Sendable {
     }
 
     package init?(in reader: RecordReader) throws(RecordReadFailure) {
+        if try reader.hasNoRecords(under: RecoveryHold.marker) { return nil }
         guard let record = try reader.record(RecoveryHold.marker) else { return nil }
         (revision, value) = (record.modRevision, record.value)
     }

@@ -12,18 +12,22 @@ package final class HoldReads {
     package var hasWithheld = false
     private var known: [Bytes: [RecoveryHold]] = [:]
 
+    private init(hasOwn: Bool) { self.hasOwn = hasOwn }
+
     /// - Parameter isOptimistic: disregards a settled marker. The view must then run again if it `hasMetReview`.
-    init?(of view: SearchView, isOptimistic: Bool) throws {
+    static func of(_ view: SearchView, isOptimistic: Bool) throws -> HoldReads? {
         let marker: HoldMarker? = try (view.state?.newest ?? view.ownReader).flatMap {
             try view.memo?.holdMarker($0)
         }
-        hasOwn = marker != nil
-        if view.partitions?.known.holding.isEmpty == false { return }
+        if view.partitions?.known.holding.isEmpty == false {
+            return HoldReads(hasOwn: marker != nil)
+        }
         guard let marker else { return nil }
         if isOptimistic, marker.isSettled {
             view.settledMarker = marker
             return nil
         }
+        return HoldReads(hasOwn: true)
     }
 
     fileprivate func holds(on key: Bytes, in partition: Int?, _ view: SearchView) throws
@@ -66,7 +70,7 @@ extension SearchView {
 
 extension RecordReader {
     package func hasHolds() throws(RecordReadFailure) -> Bool {
-        try record(RecoveryHold.marker) != nil
+        try HoldMarker(in: self) != nil
     }
 
     /// A patient may have any number of marks, and one of them tells a reader enough.

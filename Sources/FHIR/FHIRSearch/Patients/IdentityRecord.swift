@@ -133,12 +133,19 @@ extension PatientRecords {
     /// The newest version. It is empty if there is none.
     func identityRecord(_ name: String) throws -> FoundIdentity {
         if let known = identityRecords[name] { return known }
+        // Without Patients no record can be missing, although a small base has no marker.
+        func isComplete(in view: SearchView) throws -> Bool {
+            try hasNoPatients() || view.memo?.hasAllIdentities(view.reader) == true
+        }
+        if try view.hasNoVersions(under: IdentityRecord.prefix) {
+            return FoundIdentity(record: IdentityRecord(), isComplete: try isComplete(in: view))
+        }
         let key: Bytes = IdentityRecord.key(name)
         let found: FoundIdentity = try newest { view in
             guard let home = view.partitions?.layout.home(of: name) else {
                 return FoundIdentity(
                     record: try IdentityRecord(view.record(key)),
-                    isComplete: try view.memo?.hasAllIdentities(view.reader) == true)
+                    isComplete: try isComplete(in: view))
             }
             // Without a reply the run is discarded, and should ask for nothing more.
             let reply: Lookup.Reply? = try view.ask(home, .record(key))

@@ -13,6 +13,10 @@ extension PatientRecords {
 
     /// The newest version of a Patient, without confinement.
     package func patient(_ id: String) throws -> Resource? {
+        if try hasNoPatients() {
+            view.checkForReview(SearchView.patientKey(id))
+            return nil
+        }
         if let known = patientsByID[id] { return known }
         let found = try current(SearchView.patientKey(id), form: .index)
         if found == nil { view.checkForReview(SearchView.patientKey(id)) }

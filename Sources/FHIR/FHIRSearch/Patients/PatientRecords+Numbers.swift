@@ -173,6 +173,7 @@ extension PatientRecords {
 
     /// - Parameter token: as in a search. A malformed one matches nothing, and so does one without a value.
     func patients(withIdentifier token: String) throws -> [Resource] {
+        if try hasNoPatients() { return [] }
         let tokens: [[String]] = SearchValue.split(token, at: ",").map {
             SearchValue.split($0, at: "|").map(SearchValue.unescape)
         }

@@ -23,15 +23,16 @@ package final class PatientRecords {
     var patientsByID = SmallCache<String, Resource?>()
     var identitiesByPatient = SmallCache<String, PatientIdentity>()
     var identityRecords = SmallCache<String, FoundIdentity>()
-    var holdersByNumber: [String: Set<String>] = [:]
-    var numbersByPatient: [String: Set<String>] = [:]
-    var filedByPatient: [String: [Hit]] = [:]
-    var namedByPatient: [String: Set<Bytes>] = [:]
-    var attachedByPatient: [String: Set<Bytes>] = [:]
-    var dependentsByPatient: [String: Set<Bytes>] = [:]
-    var erasedLinksByPatients: [Set<String>?: Set<Bytes>] = [:]
-    var hasURLsByParameter: [Bytes: Bool] = [:]
+    var holdersByNumber: [String: Set<String>] = .init()
+    var numbersByPatient: [String: Set<String>] = .init()
+    var filedByPatient: [String: [Hit]] = .init()
+    var namedByPatient: [String: Set<Bytes>] = .init()
+    var attachedByPatient: [String: Set<Bytes>] = .init()
+    var dependentsByPatient: [String: Set<Bytes>] = .init()
+    var erasedLinksByPatients: [Set<String>?: Set<Bytes>] = .init()
+    var hasURLsByParameter: [Bytes: Bool] = .init()
     var isFollowing: Bool?
+    private var lacksPatients: Bool?
     /// By record term, the Patients that have been written since the view's revision.
     var replacedPatients: [IndexTerm: [Bytes]]?
     /// A token trusts no URL from its request, so without a configured one the members' own URLs count.
@@ -69,6 +70,13 @@ package final class PatientRecords {
 
     /// Set during `newest`, so that nested calls are charged once.
     private var activeView: SearchView?
+
+    /// `SearchView.hasNoPatients`, which makes every lookup of a Patient needless.
+    func hasNoPatients() throws -> Bool {
+        let found: Bool = try lacksPatients ?? view.hasNoPatients()
+        lacksPatients = found
+        return found
+    }
 
     func current(_ key: Bytes, form: Resource.Form = .tree) throws -> Resource? {
         try newest { try $0.storedResource(key, form: form) }

@@ -17,6 +17,15 @@ extension SearchView {
         return key
     }
 
+    /// True only if the base has never had a Patient, as is usual where the registry is in another base.
+    func hasNoPatients() throws -> Bool { try hasNoVersions(under: Self.patientPrefix) }
+
+    /// As `RecordReader.hasNoVersions`, for the whole base.
+    func hasNoVersions(under prefix: Bytes) throws -> Bool {
+        guard partitions == nil, state == nil, let ownReader else { return false }
+        return try ownReader.hasNoVersions(under: prefix)
+    }
+
     /// False if the index proves that no Patient has a `link` that `PatientIdentity.target` resolves to this id.
     ///
     /// That is so for most patients, and the proof usually takes one or two seeks of one iterator.
