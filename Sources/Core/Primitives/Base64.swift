@@ -18,36 +18,59 @@ package struct Base64: Sendable {
     }
 
     package func encode(_ bytes: Bytes) -> String {
-        var (text, bits, count) = (Bytes(), 0, 0)
-        for byte in bytes {
-            (bits, count) = ((bits << 8 | Int(byte)) & 0xFFFF, count + 8)
-            while count >= 6 {
-                count -= 6
-                text.append(alphabet[(bits >> count) & 63])
+        let length: Int = (bytes.count * 4 + 2) / 3
+        return String(unsafeUninitializedCapacity: length) { text in
+            var (used, bits, count): (Int, Int, Int) = (0, 0, 0)
+            for byte in bytes {
+                (bits, count) = ((bits << 8 | Int(byte)) & 0xFFFF, count + 8)
+                while count >= 6 {
+                    count -= 6
+                    text[used] = alphabet[(bits &>> count) & 63]
+                    used += 1
+                }
             }
+            if count > 0 { text[used] = alphabet[(bits << (6 - count)) & 63] }
+            return length
         }
-        if count > 0 { text.append(alphabet[(bits << (6 - count)) & 63]) }
-        return String(decoding: text, as: UTF8.self)
     }
 
     /// - Returns: nil unless `encode` gives exactly this text for some bytes.
     package func decode(_ text: some Sequence<UInt8>) -> Bytes? {
-        var (bytes, bits, count) = (Bytes(), 0, 0)
-        for character in text {
-            let value = Int(values[Int(character)])
-            guard value >= 0 else { return nil }
-            (bits, count) = (bits << 6 | value, count + 6)
-            if count >= 8 {
-                count -= 8
-                bytes.append(UInt8(bits >> count))
-                bits &= (1 << count) - 1
+        let decoded: Bytes?? = text.withContiguousStorageIfAvailable { decode(characters: $0) }
+        if let decoded { return decoded }
+        return Bytes(text).withUnsafeBufferPointer { decode(characters: $0) }
+    }
+
+    private func decode(characters: UnsafeBufferPointer<UInt8>) -> Bytes? {
+        let (groups, rest): (Int, Int) = (characters.count / 4, characters.count % 4)
+        guard rest != 1 else { return nil }
+        var bytes = Bytes(repeating: 0, count: characters.count * 3 / 4)
+        let table: [Int8] = values
+        let isValid: Bool = bytes.withUnsafeMutableBufferPointer { output -> Bool in
+            // A character outside the alphabet makes the bits of its group negative.
+            @inline(__always) func value(_ index: Int) -> Int { Int(table[Int(characters[index])]) }
+            for group in 0..<groups {
+                let high: Int = value(4 * group) << 18 | value(4 * group + 1) << 12
+                let bits: Int = high | value(4 * group + 2) << 6 | value(4 * group + 3)
+                guard bits >= 0 else { return false }
+                output[3 * group] = UInt8(truncatingIfNeeded: bits >> 16)
+                output[3 * group + 1] = UInt8(truncatingIfNeeded: bits >> 8)
+                output[3 * group + 2] = UInt8(truncatingIfNeeded: bits)
             }
+            guard rest > 0 else { return true }
+            var last: Int = value(4 * groups) << 18 | value(4 * groups + 1) << 12
+            if rest == 3 { last |= value(4 * groups + 2) << 6 }
+            output[3 * groups] = UInt8(truncatingIfNeeded: last >> 16)
+            if rest == 3 { output[3 * groups + 1] = UInt8(truncatingIfNeeded: last >> 8) }
+            let unused: Int = rest == 3 ? 0xFF : 0xFFFF
+            return last >= 0 && last & unused == 0
         }
-        return count < 6 && bits == 0 ? bytes : nil
+        return isValid ? bytes : nil
     }
 
     /// Also accepts padding, and the white space that wrapping adds.
     package func decode(leniently text: String) -> Bytes? {
+        if let unwrapped = decode(padded: Bytes(text.utf8)) { return unwrapped }
         var characters = Bytes()
         characters.reserveCapacity(text.utf8.count)
         for scalar in text.unicodeScalars {
@@ -58,7 +81,15 @@ package struct Base64: Sendable {
                 return nil
             }
         }
-        while characters.last == UInt8(ascii: "=") { characters.removeLast() }
-        return decode(characters)
+        return decode(padded: characters)
+    }
+
+    /// Also accepts padding.
+    package func decode(padded text: Bytes) -> Bytes? {
+        text.withUnsafeBufferPointer { all -> Bytes? in
+            var count: Int = all.count
+            while count > 0, all[count - 1] == UInt8(ascii: "=") { count -= 1 }
+            return decode(characters: UnsafeBufferPointer(rebasing: all[..<count]))
+        }
     }
 }

@@ -69,8 +69,7 @@ package struct SummaryDocument: Sendable {
         func damage(_ cause: String) -> ServiceError {
             SummarySubject.damage("DocumentReference", nhsNumber, "its attachment \(cause)")
         }
-        guard let bytes = Base64.standard.decode(data.utf8.prefix { $0 != UInt8(ascii: "=") })
-        else {
+        guard let bytes = Base64.standard.decode(padded: Bytes(data.utf8)) else {
             throw damage("is not base64")
         }
         let summary: Summary
