@@ -37,7 +37,8 @@ extension RecordReader {
         of key: Bytes, limit: Int, before: Revision? = nil
     ) throws(RecordReadFailure) -> [RecordVersion] {
         let below = before.map { VersionPosition(revision: $0, subRevision: 0) }
-        return try history(of: key, below: below, limit: limit, bytesMax: .max).versions
+        return try history(of: key, below: below, limit: limit, bytesMax: .max, findsLast: false)
+            .versions
     }
 
     /// A page of the same. What is told of a past version never changes, so that pages join whenever
@@ -46,8 +47,9 @@ extension RecordReader {
     /// - Parameters:
     ///   - below: only versions before this one.
     ///   - bytesMax: of records as `Record.answerBytes` counts them; one version is given, however large.
+    ///   - findsLast: false saves the seek beyond a full page, whose `last` then says nothing.
     package func history(
-        of key: Bytes, below: VersionPosition?, limit: Int, bytesMax: Int,
+        of key: Bytes, below: VersionPosition?, limit: Int, bytesMax: Int, findsLast: Bool = true,
         _ parts: RecordParts = .everything
     ) throws(RecordReadFailure) -> HistoryPage {
         let shard = try shard()
@@ -71,7 +73,7 @@ extension RecordReader {
                 return false
             }
             page.versions.append(version)
-            return !isLast
+            return !isLast && (findsLast || page.versions.count < limit)
         }
         try reading { () throws(RecordStoreError) in
             let start = max(

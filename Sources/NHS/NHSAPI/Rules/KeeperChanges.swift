@@ -80,7 +80,7 @@ struct KeeperChanges: Sendable {
                 return
             }
             let previous: Record? = try reader.history(
-                of: change.key, below: change.position, limit: 1, bytesMax: .max
+                of: change.key, below: change.position, limit: 1, bytesMax: .max, findsLast: false
             ).versions.first?.content
             if previous == nil || ExceptionStandard.facts(ofPatient: previous?.value) != new {
                 patients.insert(number)
