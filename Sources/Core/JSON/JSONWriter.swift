@@ -34,6 +34,22 @@ extension JSONValue {
             swap(&writer.output, &bytes)
         }
     }
+
+    /// Appends the compact text, with each object's members in the order of their names' bytes.
+    ///
+    /// - Parameter rewrite: replaces a value that is neither an object nor an array. It also gets the member's name,
+    ///   which is empty for an item of an array.
+    package func writeSorted(
+        into bytes: inout [UInt8], rewriting rewrite: (String, JSONValue) -> JSONValue
+    ) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: JSONWriter.bufferBytes) { buffer in
+            var writer = JSONWriter(layout: .compact, buffer: buffer)
+            swap(&writer.output, &bytes)
+            writer.write(sorted: self, named: "", rewrite)
+            writer.flush()
+            swap(&writer.output, &bytes)
+        }
+    }
 }
 
 /// Collects the many short pieces of a text in a buffer, since each append to an array checks its uniqueness.
@@ -87,6 +103,37 @@ private struct JSONWriter {
         }
         if !members.isEmpty { newLine(level) }
         put("}")
+    }
+
+    mutating func write(
+        sorted value: JSONValue, named name: String, _ rewrite: (String, JSONValue) -> JSONValue
+    ) {
+        switch value {
+        case .array(let items):
+            put("[")
+            for index in items.indices {
+                if index > 0 { put(",") }
+                write(sorted: items[index], named: "", rewrite)
+            }
+            put("]")
+        case .object(let object):
+            let members: [JSONObject.Member] = object.members
+            put("{")
+            withUnsafeTemporaryAllocation(of: Int.self, capacity: members.count) { memory in
+                var order = UnsafeMutableBufferPointer<Int>(rebasing: memory[..<members.count])
+                for index in members.indices { order.initializeElement(at: index, to: index) }
+                order.sort { members[$0].name.hasBytes(before: members[$1].name) }
+                for place in members.indices {
+                    if place > 0 { put(",") }
+                    let index: Int = order[place]
+                    put(quoted: members[index].name)
+                    put(":")
+                    write(sorted: members[index].value, named: members[index].name, rewrite)
+                }
+            }
+            put("}")
+        default: write(rewrite(name, value), level: 0)
+        }
     }
 
     @inline(never)
@@ -179,6 +226,18 @@ private struct JSONWriter {
 }
 
 extension String {
+    @inline(__always)
+    fileprivate func hasBytes(before other: String) -> Bool {
+        let (first, second) = (StringWords(self), StringWords(other))
+        guard first.isShortASCII, second.isShortASCII else {
+            return utf8.lexicographicallyPrecedes(other.utf8)
+        }
+        // The last byte has the length, which decides if the longer text only adds zeros.
+        return first.low != second.low
+            ? first.low.byteSwapped < second.low.byteSwapped
+            : first.high.byteSwapped < second.high.byteSwapped
+    }
+
     /// As `withUTF8`, without the copy of the string that a mutating method needs.
     @inline(__always)
     fileprivate func withBytes(_ body: (UnsafeBufferPointer<UInt8>) -> Void) {

@@ -33,27 +33,31 @@ package struct SignedOrder {
 
     /// Version 1. Stored orders are verified against it at each release, so it must never change.
     package func canonicalForm(signedAt time: Int) throws(SignatureFault) -> Bytes {
-        func type(_ entry: JSONValue) -> String { entry["resource"]?["resourceType"]?.string ?? "" }
-        let all = reader.body.items("entry")
-        let urls = all.compactMap { $0["fullUrl"]?.string }
+        let all: [JSONValue] = reader.body.items("entry")
+        let urls: [String] = all.compactMap { $0["fullUrl"]?.string }
         guard Set(urls).count == urls.count else {
             throw SignatureFault("two entries have the same fullUrl")
         }
-        let entries = all.filter { !["MessageHeader", "Provenance"].contains(type($0)) }
-            .sorted { type($0) < type($1) }
+        let types: [String] = all.map { $0["resource"]?["resourceType"]?.string ?? "" }
+        let entries: [JSONValue] = all.indices
+            .filter { types[$0] != "MessageHeader" && types[$0] != "Provenance" }
+            .sorted { types[$0] < types[$1] }.map { all[$0] }
         var form = Canonicaliser()
         for (index, entry) in entries.enumerated() {
             if let url = entry["fullUrl"]?.string { form.indexes[url] = index }
         }
-        let resources = entries.map { form.canonical(Self.covered($0["resource"] ?? .null)) }
-        let names: [JSONValue] = entries.map {
+        var text = Bytes("[\"spine-eps-order-1\",\(time),".utf8)
+        text.reserveCapacity(4_096)
+        JSONValue.array(entries.map { Self.covered($0["resource"] ?? .null) })
+            .writeSorted(into: &text) { form.canonical($1, named: $0) }
+        let named: [JSONValue] = form.dependsOnNames ? entries : []
+        let names: [JSONValue] = named.map {
             [$0["fullUrl"] ?? .null, $0["resource"]?["id"] ?? .null]
         }
-        let whole: JSONValue = [
-            "spine-eps-order-1", .number("\(time)"), .array(resources),
-            .array(form.dependsOnNames ? names : []),
-        ]
-        return whole.serialized()
+        text.append(UInt8(ascii: ","))
+        JSONValue.array(names).write(into: &text)
+        text.append(UInt8(ascii: "]"))
+        return text
     }
 
     /// The patient may choose another pharmacy after the prescriber has signed.
@@ -67,20 +71,9 @@ package struct SignedOrder {
         /// A reader could resolve a reference such as `Medication/a` by an entry's id or URL.
         var dependsOnNames = false
 
-        mutating func canonical(_ value: JSONValue, named name: String = "") -> JSONValue {
+        mutating func canonical(_ value: JSONValue, named name: String) -> JSONValue {
             switch value {
-            case .object(let object):
-                let members = object.members.sorted {
-                    $0.name.utf8.lexicographicallyPrecedes($1.name.utf8)
-                }
-                return .object(
-                    JSONObject(
-                        members.map {
-                            JSONObject.Member($0.name, canonical($0.value, named: $0.name))
-                        }
-                    ))
-            case .array(let items): return .array(items.map { canonical($0) })
-            case .string(let text) where name == "reference":
+            case .string(let text) where sameScalars(name, "reference"):
                 if let index = indexes[text] { return .string("entry:\(index)") }
                 if text.utf8.contains(UInt8(ascii: "/")) { dependsOnNames = true }
                 return .string("url:" + text)

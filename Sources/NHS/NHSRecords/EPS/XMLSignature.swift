@@ -20,6 +20,16 @@ package struct XMLSignature: Sendable {
 
         /// The bytes that a prescriber signs.
         package func signedInfo(digest: Bytes) -> Bytes {
+            var text: Bytes = self == .rs1 ? Self.startOfRS1 : Self.startOfRS256
+            text.append(contentsOf: base64(digest).utf8)
+            text.append(contentsOf: "</DigestValue></Reference></SignedInfo>".utf8)
+            return text
+        }
+
+        private static let startOfRS1: Bytes = Algorithm.rs1.textBeforeDigest
+        private static let startOfRS256: Bytes = Algorithm.rs256.textBeforeDigest
+
+        private var textBeforeDigest: Bytes {
             func step(_ name: String, _ method: String) -> String {
                 "<\(name) Algorithm=\"\(method)\"></\(name)>"
             }
@@ -28,7 +38,7 @@ package struct XMLSignature: Sendable {
                 "<SignedInfo xmlns=\"\(namespace)\">", step("CanonicalizationMethod", exclusive),
                 step("SignatureMethod", methods.signature), "<Reference><Transforms>",
                 step("Transform", exclusive), "</Transforms>", step("DigestMethod", methods.digest),
-                "<DigestValue>", base64(digest), "</DigestValue></Reference></SignedInfo>",
+                "<DigestValue>",
             ]
             return Bytes(parts.joined().utf8)
         }

@@ -1,7 +1,6 @@
 import Cryptography
 import JSON
 import NHSRecords
-import Synchronization
 
 /// An order's whole content, which only a `SignatureVerifier` reads.
 package struct UnverifiedOrder {
@@ -15,10 +14,6 @@ package struct UnverifiedOrder {
 package struct SignatureVerifier {
     private static let clockSkewSeconds = 300
     private static let rsaBitsMin = 2_048
-    /// The certificates of recent signers whose chains were trusted, by their DER. Parsing one costs libcrypto more
-    /// than all checks together, which are still made for each order.
-    private static let parsed = Mutex<[[UInt8]: X509Certificate]>([:])
-    private static let parsedMax: Int = 1_024
 
     private let authorities: TrustedAuthorities
     private let revocations: RevocationCheck?
@@ -39,9 +34,9 @@ package struct SignatureVerifier {
     {
         let order = SignedOrder(whole.content)
         let (xml, signed) = try order.signature()
-        let certificates = xml.certificates.compactMap { der in
-            Self.parsed.withLock { $0[der] } ?? X509Certificate(der: der)
-        }
+        let known: TrustedSigner? = TrustedSigner.known(xml.certificates)
+        let certificates: [X509Certificate] =
+            known?.certificates ?? xml.certificates.compactMap { X509Certificate(der: $0) }
         guard let signer = certificates.first, certificates.count == xml.certificates.count else {
             throw SignatureFault("X509Certificate is not a certificate")
         }
@@ -65,20 +60,19 @@ package struct SignatureVerifier {
         // The signer chooses the time of signing, so only the arrival shows that it was not back-dated.
         var chain: [X509Certificate] = []
         for (time, event) in [(signed, "was signed"), (received, "arrived")] {
-            do {
-                chain = try authorities.chain(
-                    of: signer, through: Array(certificates.dropFirst()), at: time)
-            } catch {
-                throw SignatureFault(
-                    "the certificate was not trusted when the order \(event) (\(error))")
+            if let known, known.isTrusted(by: authorities, at: time) {
+                chain = known.chain
+            } else {
+                do {
+                    chain = try TrustedSigner(
+                        certificates, encoded: xml.certificates, by: authorities, at: time
+                    ).chain
+                } catch {
+                    throw SignatureFault(
+                        "the certificate was not trusted when the order \(event) (\(error))")
+                }
             }
             if signed <= received, !chain.contains(where: { $0.hasExpired(at: received) }) { break }
-        }
-        Self.parsed.withLock { parsed in
-            if parsed.count >= Self.parsedMax, parsed[xml.certificates[0]] == nil {
-                parsed.remove(at: parsed.startIndex)
-            }
-            parsed[xml.certificates[0]] = signer
         }
         return try checkRevocation(of: chain, at: max(signed, received), now: now)
             + checkOwner(of: signer, order)
