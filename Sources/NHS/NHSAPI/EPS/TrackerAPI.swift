@@ -101,22 +101,23 @@ struct TrackerAPI: FHIRFacade {
             throw ServiceError(.invalidValue, "issueNumber must be a whole number, from 1")
         }
         let now = store.milliseconds
-        let hints = ReadHints(withBundle: StoredPrescription.key(id))
+        let hints = ReadHints(withBundle: StoredPrescription.key(id), needsRegistry: true)
         let found = try await store.read(hints: hints) {
-            view -> (StoredPrescription, Int, [SealedResource], ResolvedPatient)? in
+            view -> (StoredPrescription, Int, [StoredMessage], ResolvedPatient)? in
             guard let stored = try StoredPrescription(id, in: view) else {
                 if let hold = try StoredPrescription.hold(on: id, in: view) { throw hold }
                 return nil
             }
             let prescription = stored.prescription
+            let patient: ResolvedPatient = try view.patient(prescription.patient, withDetails: true)
+            try view.endIfRunningAgain()
             let number = issue.map { Int($0) ?? 0 } ?? prescription.currentIssue(at: now).number
             let steps =
                 [prescription.steps[0]] + (isSearch ? [] : prescription.notifications(of: number))
-            return (
-                stored, number,
-                try steps.compactMap { try StoredMessage(of: $0, in: view)?.resource },
-                try view.patient(prescription.patient, withDetails: true)
-            )
+            let messages: [StoredMessage] = try steps.compactMap {
+                try StoredMessage(of: $0, in: view)
+            }
+            return (stored, number, messages, patient)
         }
         guard let (stored, number, messages, patient) = found else {
             guard isSearch else {
@@ -125,14 +126,17 @@ struct TrackerAPI: FHIRFacade {
             var view = TrackerView(now: now, newID: randomResourceID)
             return FacadeResponse(200, view.summaries(of: [], order: nil, next: nil))
         }
-        let doubt: EPSWarning? = messages.first {
-            $0.id == stored.prescription.steps[0].request?.bundle
-        }.flatMap { store.patientWarning(ofOrder: $0, of: stored.prescription, patient) }
+        let order: StoredMessage? = messages.first {
+            $0.resource.id == stored.prescription.steps[0].request?.bundle
+        }
+        let doubt: EPSWarning? = order.flatMap {
+            store.patientWarning(ofOrder: $0.resource, of: stored.prescription, patient)
+        }
+        let sources: [SealedResource] = [stored.resource] + messages.map(\.resource)
         let body = try await store.disclose(
-            all: [stored.resource] + messages, about: patient, as: TrackerView.profile
+            all: sources, about: patient, as: TrackerView.profile
         ) { screened, restriction in
             let (prescription, messages) = (stored.prescription, screened.dropFirst())
-            let signatures = try await signatureWarnings(for: [prescription], store)
             var view = TrackerView(
                 now: now, identity: patient.identity, isRedacted: restriction != .unrestricted,
                 newID: randomResourceID)
@@ -141,7 +145,9 @@ struct TrackerAPI: FHIRFacade {
             for text in store.exceptionWarnings(for: [prescription], patient: patient.identity) {
                 view.warnLast(text)
             }
-            for text in signatures { view.warn(text, code: "security") }
+            if let text = signatureWarning(for: prescription, order, at: now) {
+                view.warn(text, code: "security")
+            }
             if isSearch {
                 return view.summaries(of: [prescription], order: messages.first?.json, next: nil)
             }
@@ -160,18 +166,24 @@ struct TrackerAPI: FHIRFacade {
         async throws -> FacadeResponse
     {
         let order = [("_sort", "-_lastUpdated"), ("_count", "\(Self.pageCount)")]
-        async let resolved = store.patient(number)
         let found = try await store.search(
             "Task", Prescription.search(patients: [number]) + order, page: page)
-        let patient = try await resolved
+        let now: Int64 = store.milliseconds
+        let states: [Prescription?] = found.resources.map {
+            StoredPrescription.prescription(in: $0)
+        }
+        let readable: [Prescription] = states.compactMap { $0 }
+        let orders: PatientOrders = try await store.read(hints: ReadHints(patient: number)) {
+            try self.orders(of: number, among: readable, at: now, in: $0)
+        }
+        let patient: ResolvedPatient = orders.patient
         let next = found.next.map { "\(url)/RequestGroup?nhsNumber=\(number)&page=\($0)" }
-        let body = try await store.disclose(all: found.resources, about: patient) { tasks, _ in
-            var view = TrackerView(
-                now: store.milliseconds, identity: patient.identity, newID: randomResourceID)
+        let body = await store.disclose(all: found.resources, about: patient) { _, _ in
+            var view = TrackerView(now: now, identity: patient.identity, newID: randomResourceID)
             var prescriptions: [Prescription] = []
-            for (task, resource) in zip(tasks, found.resources) {
-                guard let prescription = Prescription(task: task.json) else {
-                    view.warn(StoredPrescription.damaged(task.id).diagnostics)
+            for (state, resource) in zip(states, found.resources) {
+                guard let prescription = state else {
+                    view.warn(StoredPrescription.damaged(resource.id).diagnostics)
                     continue
                 }
                 if (patient.identity?.ids ?? [number]).contains(prescription.patient) {
@@ -188,20 +200,24 @@ struct TrackerAPI: FHIRFacade {
                     )
                 }
             }
-            if patient.identity != nil {
-                for text in try await patientWarnings(for: prescriptions, of: number, store) {
-                    view.warnLast(text)
-                }
+            for each in orders.unfinished {
+                guard let stored = each.order,
+                    let doubt = store.patientWarning(
+                        ofOrder: stored.resource, of: each.prescription, patient)
+                else { continue }
+                view.warnLast("\(each.prescription.id.text): \(doubt.text)")
             }
             for text in store.exceptionWarnings(for: prescriptions, patient: patient.identity) {
                 view.warnLast(text)
             }
-            for text in try await signatureWarnings(for: prescriptions, store) {
-                view.warn(text, code: "security")
+            for each in orders.unfinished {
+                if let text = signatureWarning(for: each.prescription, each.order, at: now) {
+                    view.warn(text, code: "security")
+                }
             }
-            guard let step = prescriptions.map({ $0.steps[0] }).max(by: { $0.time < $1.time }),
-                let newest = try await store.read({ try StoredMessage(of: step, in: $0) })
-            else { return view.summaries(of: prescriptions, order: nil, next: next) }
+            guard let newest = orders.newest else {
+                return view.summaries(of: prescriptions, order: nil, next: next)
+            }
             return store.disclose(newest.resource, about: patient) {
                 view.summaries(of: prescriptions, order: $0.json, next: next)
             }

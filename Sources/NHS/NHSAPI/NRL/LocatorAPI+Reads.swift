@@ -16,7 +16,8 @@ extension LocatorAPI {
     func read(_ id: String, _ call: Call) throws -> FacadeOperation.Handler {
         if side == .producer { try call.requireOwn(id) }
         return { store, _ in
-            let (pointer, patient) = try await store.read { view in
+            let hints = ReadHints(needsRegistry: true)
+            let (pointer, patient) = try await store.read(hints: hints) { view in
                 guard let pointer = try StoredPointer(id: id, in: view) else {
                     throw Self.notFound(id)
                 }
@@ -40,7 +41,8 @@ extension LocatorAPI {
                     : request.query, side: side,
                 code: side == .consumer && !isPost ? .invalidParameter : .badRequest)
             for type in query.types ?? [] { try call.require(type: type) }
-            let (found, patient) = try await store.read { view in
+            let hints = ReadHints(patient: query.subject)
+            let (found, patient) = try await store.read(hints: hints) { view in
                 let patient = try view.patient(query.subject)
                 let numbers = patient.identity?.numbers ?? [query.subject]
                 return (try pointers(query, of: numbers, call, in: view), patient)

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import JSON
@@ -20,7 +21,8 @@ extension LocatorAPI {
             let id = store.newID(prefix: "\(call.organisation)-", for: pointer.subject)
             let resource = pointer.created(id: id, date: Moment.instant(microseconds: store.now))
             return try await store.transact { () -> FacadeResponse? in
-                let (earlier, prepared, replaced) = try await store.read {
+                let hints = ReadHints(patient: pointer.subject)
+                let (earlier, prepared, replaced) = try await store.read(hints: hints) {
                     view -> (String?, ResourceStore.Changes, Supersession) in
                     let patient = try view.patient(pointer.subject).identity
                     if let earlier = try receipts.earlierID(of: pointer, in: view) {
@@ -58,7 +60,8 @@ extension LocatorAPI {
                 throw ServiceError(.badRequest, "The pointer's id must be the one in the URL")
             }
             return try await store.transact { () -> FacadeResponse? in
-                let (found, patient) = try await store.read { view in
+                let hints = ReadHints(patient: pointer.subject)
+                let (found, patient) = try await store.read(hints: hints) { view in
                     (
                         try StoredPointer(id: id, in: view),
                         try view.patient(pointer.subject).identity

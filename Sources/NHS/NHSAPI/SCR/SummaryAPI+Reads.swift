@@ -10,7 +10,9 @@ extension SummaryAPI {
     func latest(_ request: FacadeRequest) throws -> FacadeOperation.Handler {
         let number = try SummaryQuery.latest(request.query)
         return { store, _ in
-            let record = try await store.read { try SummaryRecord(number: number, in: $0) }
+            let record = try await store.read(hints: ReadHints(patient: number)) {
+                try SummaryRecord(number: number, in: $0)
+            }
             let entries = try record.discloseLatest(base: request.base, through: store)
             let bundle: JSONValue = [
                 "resourceType": "Bundle", "id": .string(store.newID()), "type": "searchset",
@@ -23,7 +25,9 @@ extension SummaryAPI {
     func read(_ request: FacadeRequest) throws -> FacadeOperation.Handler {
         let (number, id) = try SummaryQuery.summary(request.query)
         return { store, _ in
-            let record = try await store.read { try SummaryRecord(number: number, in: $0) }
+            let record = try await store.read(hints: ReadHints(patient: number)) {
+                try SummaryRecord(number: number, in: $0)
+            }
             guard let bundle = try await record.discloseSummaries(including: id, through: store)
             else {
                 let now = Moment.instant(microseconds: store.now)

@@ -21,7 +21,8 @@ extension SummaryAPI {
             let write = try SummaryWrite(request, number: number, body: summary.bundle)
             var checked: SummaryRecord?
             try await write.applyOnce(to: store) {
-                let (record, isDuplicate) = try await store.read { view in
+                let hints = ReadHints(patient: number)
+                let (record, isDuplicate) = try await store.read(hints: hints) { view in
                     (
                         try SummaryRecord(number: number, in: view),
                         try firstUse.outcome(in: view) != nil

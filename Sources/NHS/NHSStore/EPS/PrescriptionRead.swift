@@ -43,10 +43,14 @@ extension PrescriptionRead {
     )
         async throws
     {
+        let isRelease: Bool = if case .release? = message?.content { true } else { false }
         let hints = ReadHints(
             patient: message?.identifiedPatient,
-            withBundle: message?.needsOrder == false ? nil : StoredPrescription.key(id))
-        self = try await store.read(hints: hints) { try PrescriptionRead(id, for: message, in: $0) }
+            withBundle: message?.needsOrder == false ? nil : StoredPrescription.key(id),
+            needsRegistry: isRelease)
+        self = try await store.read(hints: hints) {
+            try PrescriptionRead(id, for: message, isAlone: true, in: $0)
+        }
         if let message, let stored, message.patient != stored.prescription.patient {
             store.cite(stored.resource)
         }
@@ -89,9 +93,11 @@ extension PrescriptionRead {
         return named
     }
 
-    package init(_ id: PrescriptionID, for message: PrescriptionMessage?, in view: FacadeView)
-        throws
-    {
+    /// - Parameter isAlone: the view reads nothing else.
+    package init(
+        _ id: PrescriptionID, for message: PrescriptionMessage?, isAlone: Bool = false,
+        in view: FacadeView
+    ) throws {
         self.init()
         if let number = message?.identifiedPatient {
             patient = try view.patient(number, withDetails: true)
@@ -110,14 +116,15 @@ extension PrescriptionRead {
             }
             return
         }
-        if message?.needsOrder != false {
-            order = try StoredMessage(of: prescription.steps[0], in: view)
-        }
         if prescription.patient != message?.patient,
             patient.identity?.ids.contains(prescription.patient) != true
         {
             patient = try view.patient(
                 prescription.patient, withDetails: message?.needsOrder != false)
+        }
+        if message?.needsOrder != false {
+            if isAlone { try view.endIfRunningAgain() }
+            order = try StoredMessage(of: prescription.steps[0], in: view)
         }
     }
 }

@@ -18,6 +18,17 @@ package struct StoredMessage: Sendable {
         else { return nil }
         self.resource = resource
     }
+
+    /// nil if it has been deleted, or is damaged.
+    package static func intact(of step: Prescription.Step, in view: FacadeView) throws
+        -> StoredMessage?
+    {
+        do { return try StoredMessage(of: step, in: view) } catch let error as SearchError
+            where error.kind == .damaged
+        {
+            return nil
+        }
+    }
 }
 
 // MARK: - An order
