@@ -90,7 +90,8 @@ extension ResourceStore {
     /// In the order of the IDs.
     func reviews(
         of ids: [PrescriptionID], by standard: ExceptionStandard,
-        knowing known: KnownSignatures = KnownSignatures()
+        knowing known: KnownSignatures = KnownSignatures(),
+        after earlier: [PrescriptionID: PrescriptionReview] = [:]
     ) async throws
         -> [PrescriptionReview]
     {
@@ -100,6 +101,6 @@ extension ResourceStore {
         {
             obstacle = { settings.obstacle(to: $0, $1, $2, at: standard.now, self, known) }
         }
-        return try await PrescriptionReview.all(ids, by: standard, obstacle, self)
+        return try await PrescriptionReview.all(ids, by: standard, obstacle, after: earlier, self)
     }
 }

@@ -31,8 +31,10 @@ struct ExceptionWriter {
             .deleteRange(DeleteRangeRequest(range: .key($0)))
         }
         let signatures = KnownSignatures()
+        var written: [PrescriptionID: PrescriptionReview] = [:]
         for round in 0..<ResourceStore.attemptsMax {
-            let reviews = try await store.reviews(of: rest, by: standard, knowing: signatures)
+            let reviews = try await store.reviews(
+                of: rest, by: standard, knowing: signatures, after: written)
             rest = []
             for review in reviews {
                 if round == 0, moving != .none,
@@ -44,6 +46,7 @@ struct ExceptionWriter {
                 guard let update = review.update(seen: seen) else { continue }
                 writes.append(.txn(update))
                 rest.append(review.id)
+                written[review.id] = review
             }
             guard !writes.isEmpty else { return }
             _ = try await store.serviceCaller.execute(TxnRequest(success: writes))

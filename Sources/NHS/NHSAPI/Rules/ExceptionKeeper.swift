@@ -144,7 +144,10 @@ package struct ExceptionKeeper: Sendable {
                 saveAt = saveAt ?? .now + saveInterval
             }
             waits += try await save(over: reading.stored)
-            if reading.basis != nil, isFirst, try await relay() { hasMore = true }
+            if reading.basis != nil, isFirst {
+                let events: Int = try await relay()
+                hasMore = hasMore || events == Self.pageCount
+            }
         }
         if hasMore { return .proceed }
         report { $0.behindSince = nil }
@@ -183,7 +186,9 @@ package struct ExceptionKeeper: Sendable {
     // MARK: Changes
 
     /// - Returns: whether it has met prescriptions, in this base or another.
-    private func follow(_ reading: Reading, _ next: inout KeeperProgress) async throws -> Bool {
+    private mutating func follow(_ reading: Reading, _ next: inout KeeperProgress) async throws
+        -> Bool
+    {
         var isInUse: Bool = reading.basis != nil
         if reading.hasGap || reading.changes.hasNewDirectory {
             if roles.hasPrescriptions, partition.isWholeBase {
@@ -214,6 +219,8 @@ package struct ExceptionKeeper: Sendable {
                 try advanced.filter { try view.version(of: ExceptionKey.record($0)) != nil }
             }
         }
+        // This step's read of the log cannot show what the step writes.
+        needsCount = needsCount || !doubtful.isEmpty
         try await writer.update(doubtful)
         return isInUse
     }
@@ -358,13 +365,13 @@ package struct ExceptionKeeper: Sendable {
 
     /// Passes a page of events to the base of the subscriptions.
     ///
-    /// - Returns: whether there were any.
-    private func relay() async throws -> Bool {
+    /// - Returns: their number.
+    private func relay() async throws -> Int {
         let unsent: [Record] = try await partition.withReader(linearizable: false) {
             let request = RangeRequest(range: .prefix(ExceptionKey.unsent), limit: Self.pageCount)
             return (try $0.range(request).records, 0)
         }
-        guard !unsent.isEmpty else { return false }
+        guard !unsent.isEmpty else { return 0 }
         try await ExceptionRequest(.publish, unsent.compactMap(ExceptionEvents.event))
             .send(to: NHSService.pds, by: caller)
         let deletions: [Operation] = unsent.map {
@@ -374,7 +381,7 @@ package struct ExceptionKeeper: Sendable {
                     success: [.deleteRange(DeleteRangeRequest(range: .key($0.key)))]))
         }
         _ = try await partition.execute(TxnRequest(success: deletions))
-        return true
+        return unsent.count
     }
 
     /// A deposed leader may set the cursor back, which only repeats work.

@@ -22,6 +22,8 @@ package struct PrescriptionReview: Sendable {
     /// The Task, if it cannot be read as a prescription.
     private var damaged: Record?
     private var patient = ResolvedPatient.unknown
+    /// The version of the order that was judged; nil if it is missing or damaged, or the prescription is held.
+    private var orderVersion: Revision?
     private var old: ExceptionRecord?
     private var oldVersion: Revision?
     /// The rows of `old` that exist.
@@ -29,16 +31,20 @@ package struct PrescriptionReview: Sendable {
     private var new: ExceptionRecord
 
     /// In the order of the IDs. It is not audited.
+    ///
+    /// - Parameter earlier: reviews by the same standard. One's verdict is kept if its Task, order and patient are unchanged.
     package static func all(
         _ ids: [PrescriptionID], by standard: ExceptionStandard, _ obstacle: Obstacle?,
-        _ store: ResourceStore
+        after earlier: [PrescriptionID: PrescriptionReview], _ store: ResourceStore
     ) async throws -> [PrescriptionReview] {
         var reviews: [PrescriptionReview] = []
         for start in stride(from: 0, to: ids.count, by: batchMax) {
             let batch = Array(ids[start...].prefix(batchMax))
             do {
                 reviews += try await store.read { view in
-                    try batch.map { try Self($0, standard, obstacle, isDamaged: false, in: view) }
+                    try batch.map {
+                        try Self($0, standard, obstacle, earlier[$0], isDamaged: false, in: view)
+                    }
                 }
             } catch  where error is ServiceError || (error as? FHIRFailure)?.isTransient == false {
                 // A cancelled read can fail in the same way.
@@ -46,13 +52,14 @@ package struct PrescriptionReview: Sendable {
                 // One bad prescription or patient must not stop the others.
                 guard batch.count == 1 else {
                     for id in batch {
-                        reviews += try await all([id], by: standard, obstacle, store)
+                        reviews += try await all(
+                            [id], by: standard, obstacle, after: earlier, store)
                     }
                     continue
                 }
                 reviews.append(
                     try await store.read {
-                        try Self(batch[0], standard, nil, isDamaged: true, in: $0)
+                        try Self(batch[0], standard, nil, nil, isDamaged: true, in: $0)
                     })
             }
         }
@@ -60,24 +67,58 @@ package struct PrescriptionReview: Sendable {
     }
 
     private init(
-        _ id: PrescriptionID, _ standard: ExceptionStandard, _ obstacle: Obstacle?, isDamaged: Bool,
-        in view: FacadeView
+        _ id: PrescriptionID, _ standard: ExceptionStandard, _ obstacle: Obstacle?,
+        _ earlier: PrescriptionReview?, isDamaged: Bool, in view: FacadeView
     ) throws {
         self.id = id
+        new = ExceptionRecord(id: id, prescriber: "")
+        var unchanged: PrescriptionReview?
+        if !isDamaged {
+            if let version = earlier?.stored?.version, earlier?.orderVersion != nil,
+                try StoredPrescription.hold(on: id, in: view) == nil,
+                try view.version(of: StoredPrescription.key(id)) == version
+            {
+                unchanged = earlier
+            }
+            stored = try unchanged?.stored ?? StoredPrescription(id, in: view)
+        }
+        if let number = stored?.prescription.patient {
+            patient = try view.relative(number, withDetails: obstacle != nil)
+        }
+        // This run only collects the patients of the batch.
+        if view.willRunAgain { return }
+        try readRecord(in: view)
+        if isDamaged {
+            try noteDamage(in: view)
+        } else if let stored {
+            // An identity has the Patients' versions, or else their details.
+            if let unchanged, unchanged.patient.identity == patient.identity,
+                try view.version(of: Self.orderKey(of: stored)) == unchanged.orderVersion
+            {
+                exceptions = unchanged.exceptions
+                orderVersion = unchanged.orderVersion
+                new.prescriber = unchanged.new.prescriber
+                new.reviewTime = unchanged.new.reviewTime
+            } else {
+                try judge(stored, standard, obstacle, in: view)
+            }
+        }
+        new.entries = exceptions.map { [new] in new.entry(for: $0, at: standard.now) }
+    }
+
+    private mutating func readRecord(in view: FacadeView) throws {
         let record: Record? = try view.record(ExceptionKey.record(id))
         oldVersion = record?.modRevision
-        old = record.flatMap { ExceptionRecord(id, value: $0.value) }
+        if let record { old = ExceptionRecord(id, value: record.value) }
         oldRows = try (old?.rows ?? []).filter { try view.version(of: $0) != nil }
         // An ID has its prescriber's code, with zeros before a short one.
         let coded = String(id.text.dropFirst(7).prefix(6).drop { $0 == "0" })
         new = old ?? ExceptionRecord(id: id, prescriber: coded.isEmpty ? "000000" : coded)
         new.reviewTime = nil
-        if isDamaged {
-            try noteDamage(in: view)
-        } else if let stored = try StoredPrescription(id, in: view) {
-            try judge(stored, standard, obstacle, in: view)
-        }
-        new.entries = exceptions.map { [new] in new.entry(for: $0, at: standard.now) }
+    }
+
+    private static func orderKey(of stored: StoredPrescription) -> Bytes {
+        KeptResource.key("Bundle", stored.prescription.steps[0].request?.bundle ?? "")
     }
 
     private mutating func judge(
@@ -85,19 +126,21 @@ package struct PrescriptionReview: Sendable {
         in view: FacadeView
     ) throws {
         let prescription: Prescription = found.prescription
-        (stored, patient) = (
-            found, try view.relative(prescription.patient, withDetails: obstacle != nil)
-        )
-        let order: Bytes = KeptResource.key("Bundle", prescription.steps[0].request?.bundle ?? "")
-        var fault: PrescriptionException.Cause? =
-            try StoredPrescription.hold(on: id, in: view) != nil
-            ? .recoveryHold
-            : view.unscreened.record(order)?.matchesChecksum == true ? nil : .damaged
         let status: Prescription.Status = prescription.currentIssue(at: standard.now).status
-        if fault == nil, status.isWaiting || status.isHeld, let obstacle,
-            let message = try StoredMessage(of: prescription.steps[0], in: view)
+        var fault: PrescriptionException.Cause?
+        if try StoredPrescription.hold(on: id, in: view) != nil {
+            fault = .recoveryHold
+        } else if status.isWaiting || status.isHeld, let obstacle,
+            let message = try StoredMessage.intact(of: prescription.steps[0], in: view)
         {
+            orderVersion = message.resource.version
             fault = obstacle(prescription, message, patient)
+        } else if let order = try view.unscreened.record(Self.orderKey(of: found)),
+            order.matchesChecksum
+        {
+            orderVersion = order.modRevision
+        } else {
+            fault = .damaged
         }
         exceptions = standard.exceptions(of: prescription, patient: patient.identity, fault: fault)
         new.prescriber = ExceptionRecord.text(of: prescription.steps[0].sender)

@@ -561,6 +561,9 @@ private final class Receiver: HookClient {
                 #expect(listed == ["1 cancelled-while-held cancelled"])
                 // The keeper's progress, the rows, the directory and the prescription.
                 #expect(store.readRounds - rounds == 4)
+                // The oldest again, and the new exception's. The review after the write keeps the verdict.
+                try await practice.send(42, "nominated", "release", "cancellation")
+                #expect(try await parsed { try await practice.settle() } == 2)
             }
         }
     #endif
