@@ -89,7 +89,31 @@ import Testing
             defer { withExtendedLifetime(view) {} }
             for (number, expected) in others {
                 #expect(try view.patientRecords.otherPatients(withNumber: number) == expected)
+                #expect(try view.patientRecords.isUnshared(number) == expected.isEmpty)
             }
         }
+    }
+
+    /// The message names the patient 9990000018, or nobody.
+    @Test(arguments: [
+        (true, "9990000018", false), (true, "9990000026", true), (false, "9990000018", true),
+    ])
+    func onlyAMessageOfTheRequestsOnePatientNeedsNoSearchForReferrers(
+        namesPatient: Bool, ownerOfTask: String, needsSearch: Bool
+    ) {
+        let number: String = "9990000018"
+        let identifier: JSONValue = ["system": .string(NHSNumber.system), "value": .string(number)]
+        let patient: JSONValue = ["resourceType": "Patient", "identifier": .array([identifier])]
+        let entry: JSONValue = ["resource": patient]
+        var bundle = JSONObject(["resourceType": "Bundle", "id": "m", "type": "message"])
+        if namesPatient { bundle["entry"] = .array([entry]) }
+        var (read, written) = (PatientClues(), PatientClues())
+        read.add(bundle, key: Bytes("Bundle/m".utf8))
+        read.add(nhsNumber: number)
+        written.add(patient: ownerOfTask, owning: Bytes("Task/t".utf8))
+        read.markMessagesAsFiled(beside: written)
+        read.markAsUnshared(number)
+        #expect(read.needsLookup == needsSearch)
+        #expect(read.ids == [number])
     }
 }

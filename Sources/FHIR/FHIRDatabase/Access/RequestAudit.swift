@@ -100,6 +100,23 @@ package final class RequestAudit: Sendable {
         /// The resources in the URLs, which are listed if the request fails.
         var named: [String] = []
         var referrers = AuditedReferrers()
+        /// An NHS number that no Patient with another id had, in a state that the request has read.
+        var unshared: String?
+
+        /// Removes the clues whose lookups the request has made needless.
+        mutating func settleClues(isOfService: Bool) {
+            if isOfService {
+                read.clues.markMessagesAsFiled(beside: written.clues)
+                written.clues.markMessagesAsFiled(beside: read.clues)
+            }
+            guard let number = unshared else { return }
+            // The request may have given the number to another Patient.
+            for key in written.resources.keys where key.starts(with: "Patient/".utf8) {
+                guard key.dropFirst(8).elementsEqual(number.utf8) else { return }
+            }
+            read.clues.markAsUnshared(number)
+            written.clues.markAsUnshared(number)
+        }
     }
 
     struct Checkpoint {
@@ -159,6 +176,15 @@ package final class RequestAudit: Sendable {
         guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
         state.withLock { if isWrite { add(&$0.written.clues) } else { add(&$0.read.clues) } }
     }
+
+    /// Whether `noteUnshared` could save the audit events a view of their own.
+    package func wantsToKnowIfUnshared(_ number: String) -> Bool {
+        (admission.auditsReads || admission.auditsWrites) && state.withLock { $0.unshared == nil }
+            && NHSNumber.isValid(number)
+    }
+
+    /// For a number for which `PatientRecords.isUnshared` has held in the last run of a view of this base.
+    package func noteUnshared(_ number: String) { state.withLock { $0.unshared = number } }
 
     /// For reads whose patients have been looked up already.
     package func note(patients: [String], resources: [Bytes] = []) {
@@ -299,9 +325,10 @@ package final class RequestAudit: Sendable {
     }
 
     /// - Parameter destination: where a notification goes.
+    /// - Parameter isOfService: an NHS service has served the request, so its Bundles are that service's messages.
     package func flush(
         _ interaction: String, isWrite: Bool, outcome: FHIROutcome, isFirst: Bool = true,
-        destination: String? = nil
+        destination: String? = nil, isOfService: Bool = false
     ) async -> FHIRFailure? {
         guard needsFlush else { return nil }
         var noted = State()
@@ -316,6 +343,7 @@ package final class RequestAudit: Sendable {
         if outcome.isFailure {
             Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites)
         }
+        noted.settleClues(isOfService: isOfService)
         let needsEvent = isFirst && noted.denied.isEmpty
         let hasWritten = !noted.written.isEmpty
         if !noted.denied.isEmpty {

@@ -131,6 +131,26 @@ package struct PatientClues: Sendable {
         if !unread.isEmpty { unread.subtract(keys) }
     }
 
+    /// Saves the lookup of a number for which `PatientRecords.isUnshared` holds. It stays among `ids`.
+    package mutating func markAsUnshared(_ number: String) { numbers.remove(number) }
+
+    /// Saves the search for the referrers of a service's messages, if they and all the other resources of the request
+    /// are about one NHS number. Their referrers are that service's records of the same patient.
+    ///
+    /// - Parameter other: the request's other clues.
+    package mutating func markMessagesAsFiled(beside other: PatientClues) {
+        guard !unfiled.isEmpty, let number = numbers.first, isOnly(about: number),
+            other.isOnly(about: number)
+        else { return }
+        for key in unfiled where owners[key] != nil && key.starts(with: "Bundle/".utf8) {
+            unfiled.remove(key)
+        }
+    }
+
+    private func isOnly(about number: String) -> Bool {
+        numbers.allSatisfy { $0 == number } && owners.values.allSatisfy { $0.contains(number) }
+    }
+
     fileprivate mutating func add(_ filing: Filing, asOwnerOf keys: [Bytes]) {
         let mentions = filing.mentions
         ids.add(mentions.ids)

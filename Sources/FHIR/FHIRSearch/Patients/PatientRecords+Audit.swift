@@ -32,23 +32,29 @@ extension PatientRecords {
     /// A larger record is not listed, so that the response fits in a message.
     private static let auditedKeysMax = 20_000
 
-    /// The ids of the Patients that have a valid NHS number among their identifiers, apart from the number itself. The
-    /// Patient with that id, which is usually the only one, is not parsed.
+    /// The ids of the Patients that have a valid NHS number among their identifiers, apart from the number itself.
     func otherPatients(withNumber number: String) throws -> [String] {
-        if view.traits.isAllLocal, view.state == nil, let reader = view.ownReader {
-            let found: [Record] = try reader.query(
-                Self.query(for: [RecordTerms.nhsNumber(number)], limit: 2)
-            ).records
-            guard let first = found.first else { return [] }
-            if found.count == 1, first.key == LocalReference(type: "Patient", id: number).key,
-                first.matchesChecksum
-            {
-                try view.charge(SearchLimits.resourceWork + first.value.count / 256)
-                return []
-            }
-        }
+        if try isUnshared(number) { return [] }
         return try patients(withIdentifier: "\(NHSNumber.system)|\(number)").map(\.key.id)
             .filter { $0 != number }
+    }
+
+    /// Whether one query shows that a valid NHS number has no `otherPatients`. It parses no Patient, and does not depend
+    /// on the view's policy. It is false in a partitioned base, and in a run of the view that will be repeated.
+    package func isUnshared(_ number: String) throws -> Bool {
+        guard view.traits.isAllLocal, view.state == nil, view.registry?.missing.isEmpty != false,
+            let reader = view.ownReader
+        else { return false }
+        if try hasNoPatients() { return true }
+        let found: [Record] = try reader.query(
+            Self.query(for: [RecordTerms.nhsNumber(number)], limit: 2)
+        ).records
+        guard let first = found.first else { return true }
+        guard found.count == 1, first.key == LocalReference(type: "Patient", id: number).key,
+            first.matchesChecksum
+        else { return false }
+        try view.charge(SearchLimits.resourceWork + first.value.count / 256)
+        return true
     }
 
     /// - Parameter followingMerges: false needs neither the search index nor the registry.

@@ -63,8 +63,7 @@ extension FHIRResponder {
                     handler, of: mounted,
                     ResourceStore(
                         service: admitted, base: base, owner: mounted.service,
-                        wantsMarks: wantsMarks), body,
-                    listsPatients: listsPatients)
+                        wantsMarks: wantsMarks, listsPatients: listsPatients), body)
             }
         } catch {
             result = Self.response(of: mounted.facade, for: error)
@@ -94,7 +93,8 @@ extension FHIRResponder {
                 if let resource = operation?.resource { audit.noteNamed(resource) }
             }
             let withheld = await FHIRContext.$current.withValue(context) {
-                await audit.flush(name, isWrite: isWrite, outcome: FHIROutcome(status: status))
+                await audit.flush(
+                    name, isWrite: isWrite, outcome: FHIROutcome(status: status), isOfService: true)
             }
             if let withheld { result = Self.response(of: mounted.facade, for: withheld) }
         }
@@ -136,16 +136,15 @@ extension FHIRResponder {
 
     private func run(
         _ handler: FacadeOperation.Handler, of mounted: borrowing MountedFacade,
-        _ store: ResourceStore, _ body: FacadeBody?, listsPatients: Bool
+        _ store: ResourceStore, _ body: FacadeBody?
     ) async throws -> FacadeResponse {
         do {
-            return store.addingWarnings(
-                to: try await handler(store, body ?? .empty), listsPatients: listsPatients)
+            return store.addingWarnings(to: try await handler(store, body ?? .empty))
         } catch  where store.hasMarks {
             // The undone write may have created what is not found.
             let response = Self.response(of: mounted.facade, for: error)
             guard response.status == 404 else { return response }
-            return store.addingWarnings(to: response, listsPatients: listsPatients)
+            return store.addingWarnings(to: response)
         }
     }
 

@@ -8,12 +8,14 @@ import Sealing
 package struct FacadeView {
     let unscreened: SearchView
     private let warnings: FacadeWarnings
+    /// The first NHS number that `patient` has looked up. The request is usually about it.
+    private let subject: ResultSlot<String>
 
     /// See `SealedResource.content`.
     package var content: Sealed<SearchView> { Sealed(unscreened) }
 
-    init(_ view: SearchView, _ warnings: FacadeWarnings) {
-        (unscreened, self.warnings) = (view, warnings)
+    init(_ view: SearchView, _ warnings: FacadeWarnings, subject: ResultSlot<String>) {
+        (unscreened, self.warnings, self.subject) = (view, warnings, subject)
     }
 
     // MARK: Patients
@@ -22,6 +24,7 @@ package struct FacadeView {
     ///
     /// - Parameter withDetails: for `ResourceStore.doubt`. They take no further read.
     package func patient(_ number: String, withDetails: Bool = false) throws -> ResolvedPatient {
+        if subject.value == nil { subject.value = number }
         var patient: ResolvedPatient = try relative(number, withDetails: withDetails)
         guard unscreened.hasMetMarks else { return patient }
         let marks: [RecoveryHold.Reason] =

@@ -104,11 +104,16 @@ package struct ResourceStore: Sendable {
     let base: String
     /// The service whose API has received the request.
     private let owner: RecordOwner?
+    /// The request searches the registry, so it is about no NHS number that its views look up.
+    private let listsPatients: Bool
     /// Set by `withRelease`.
     var confirmedRelease: Result<Release?, FHIRFailure>?
 
-    init(service: FHIRService, base: String, owner: RecordOwner? = nil, wantsMarks: Bool = false) {
-        self.owner = owner
+    init(
+        service: FHIRService, base: String, owner: RecordOwner? = nil, wantsMarks: Bool = false,
+        listsPatients: Bool = false
+    ) {
+        (self.owner, self.listsPatients) = (owner, listsPatients)
         warnings = FacadeWarnings(wantsMarks: wantsMarks)
         var own = service
         own.db = service.db.acting(
@@ -135,7 +140,7 @@ package struct ResourceStore: Sendable {
 
     var hasMarks: Bool { warnings.noted.withLock { !$0.marked.isEmpty } }
 
-    func addingWarnings(to response: FacadeResponse, listsPatients: Bool) -> FacadeResponse {
+    func addingWarnings(to response: FacadeResponse) -> FacadeResponse {
         guard let noted = warnings.noted.withLock({ $0.isEmpty ? nil : $0 }) else {
             return response
         }
@@ -172,26 +177,36 @@ package struct ResourceStore: Sendable {
         hints: ReadHints = ReadHints(), _ body: @escaping @Sendable (FacadeView) throws -> Value
     ) async throws -> Value {
         let slot = ResultSlot<Value>()
-        try await withView(hints: hints) { [warnings] in
-            slot.value = try body(FacadeView($0, warnings))
-        }
+        try await withView(hints: hints) { slot.value = try body($0) }
         return slot.take()
     }
 
-    private func withView(hints: ReadHints, _ body: @escaping @Sendable (SearchView) throws -> Void)
+    /// It also makes the audit log's lookup of the request's NHS number, which would otherwise need another view.
+    private func withView(hints: ReadHints, _ body: @escaping @Sendable (FacadeView) throws -> Void)
         async throws
     {
-        let failure = ResultSlot<any Error>()
+        let (failure, subject) = (ResultSlot<any Error>(), ResultSlot<String>())
+        let audit: RequestAudit? = listsPatients ? nil : service.audit
         try await service.db.withBriefView(base: base, hints: hints) { [warnings] view in
             defer {
                 if view.holdReads?.hasWithheld == true { warnings.add(notice: HoldScreen.notice) }
             }
             failure.value = nil
-            do { try body(view) } catch  where !(error is SearchError || error is RecordReadFailure)
+            subject.value = nil
+            let shown = FacadeView(view, warnings, subject: subject)
+            do { try body(shown) } catch
+                where !(error is SearchError || error is RecordReadFailure)
             {
                 failure.value = error
             }
+            if let number = subject.value.take(), audit?.wantsToKnowIfUnshared(number) == true,
+                try view.patientRecords.isUnshared(number)
+            {
+                subject.value = number
+            }
         }
+        // The reads of an earlier run may have been cut short.
+        if let number = subject.value { audit?.noteUnshared(number) }
         if let error = failure.value { throw error }
     }
 

@@ -1,3 +1,5 @@
+import AccessModel
+import FHIRDatabase
 import FHIRSearch
 import FHIRValidation
 import JSON
@@ -29,7 +31,7 @@ import Testing
                 }!
                 try await eps.register(number)
                 try await eps.order(serial, for: number)
-                gatekeeper.state.withLock { $0.audits = isAudited }
+                gatekeeper.state.withLock { ($0.audits, $0.events) = (isAudited, []) }
                 func counts() -> [Int] {
                     [
                         bases.stores.suffix(3).map(\.readRounds).reduce(0, +),
@@ -45,18 +47,22 @@ import Testing
                 }
                 #expect(reply.status == 200)
                 let work = zip(counts(), before).map { $0 - $1 }
-                // After the commit, one view looks up the Patients and the Bundle's referrers for both audit entries.
+                // In a partitioned base, one view after the commit looks up the Patients for both audit entries.
                 let reads = layout != .partitioned || isClaimLocal ? 1 : isAudited ? 3 : 2
                 #expect(work == [reads, layout == .shared ? 0 : 1, 1])
+                if isAudited {
+                    let events: [FHIRAuditEvent] = gatekeeper.state.withLock { $0.events }
+                    let uses: [RecordUse] = events.flatMap { Array($0.uses.values) }
+                    #expect(events.count == 2)
+                    #expect(events.allSatisfy { $0.patients.contains(number) })
+                    #expect(uses.allSatisfy { $0.patients.contains(number) })
+                }
 
                 let documents = parsed.documents.withLock { $0 }.filter {
                     $0 != reply.body && $0["resourceType"] != nil
                 }
                 let types = documents.compactMap { $0["resourceType"]?.string }.sorted()
-                // That referrer is the Task's new version, which only a partitioned base reads back.
-                #expect(
-                    types.filter { $0 != "Patient" } == ["Bundle", "Parameters", "Task"]
-                        + (isAudited && layout == .partitioned ? ["Task"] : []))
+                #expect(types.filter { $0 != "Patient" } == ["Bundle", "Parameters", "Task"])
                 // An identity needs only the Patient's index.
                 #expect(types.count { $0 == "Patient" } <= (layout == .shared ? 0 : 1))
                 #expect(Set(documents.map { $0.serialized() }).count == documents.count)
