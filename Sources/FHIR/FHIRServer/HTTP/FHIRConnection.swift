@@ -1,3 +1,4 @@
+import FHIRDatabase
 import NIOCore
 import RPC
 import ResourceLimits
@@ -64,7 +65,10 @@ final class SocketConnection: FHIRConnection {
         // The connection may keep the task after the request, so the task must not keep the value: a streamed response
         // holds the caller's admission.
         let result = Mutex<Value?>(nil)
-        let task = Task {
+        // A new task inherits no executor, and would take a brief request off its event loop.
+        let executor: (any TaskExecutor)? =
+            exchange.eventLoop.inEventLoop ? EventLoopExecutor(exchange.eventLoop) : nil
+        let task = Task<Void, Never>(executorPreference: executor) {
             let value: Value = await body()
             result.withLock { $0 = value }
         }

@@ -162,8 +162,9 @@ struct FHIRResponder: Sendable {
             let valid = try parsed.get()
             let caller = FHIRCaller(
                 peer: peer, requestID: requestID, admission: admitted.service.audit?.admission)
+            let isBrief: Bool = valid.isOfOneResource || valid.isPlainSearchOfRecord
             return await caller.run {
-                await EventLoopExecutor.leave(unless: valid.isOfOneResource) {
+                await EventLoopExecutor.leave(unless: isBrief) {
                     await admitted.audited(valid, head, &upload, &encoder)
                 }
             }
@@ -321,6 +322,28 @@ struct FHIRResponder: Sendable {
 }
 
 extension FHIRRequest {
+    /// Of the names and values of a search that starts on its event loop.
+    private static let briefQueryBytesMax: Int = 1 << 10
+
+    /// A search of one type by patient, without modifiers, chains, totals or includes. The work of those is not bounded by
+    /// the rows that a brief view may read.
+    var isPlainSearchOfRecord: Bool {
+        guard method == .get, case .type = route else { return false }
+        var (bytes, namesPatient): (Int, Bool) = (0, false)
+        for item in query {
+            let name: String = item.name
+            bytes += name.utf8.count + item.value.utf8.count
+            if name == "patient" || name == "subject" { namesPatient = true }
+            let isPlain: Bool = name.utf8.allSatisfy {
+                $0 != UInt8(ascii: "_") && $0 != UInt8(ascii: ":") && $0 != UInt8(ascii: ".")
+            }
+            guard isPlain || name == "_sort" || name == "_count" || name == "_format" else {
+                return false
+            }
+        }
+        return namesPatient && bytes <= Self.briefQueryBytesMax
+    }
+
     /// A read, vread, update or unconditional create.
     fileprivate var isOfOneResource: Bool {
         switch route {

@@ -22,7 +22,11 @@ extension FHIRService {
         let isText: Bool =
             request.takesStoredText && !items.contains { ResultShape.names.contains($0.name) }
         if isText { asked.resultForm = .index }
-        return try await db.search(asked).answer(asText: isText)
+        asked.isBrief = FHIRContext.isOnLoop
+        let page: SearchsetPage = try await db.search(asked)
+        return await EventLoopExecutor.leave(toParse: page.matches.lazy.map { $0.record }) {
+            page.answer(asText: isText)
+        }
     }
 
     static func outcomeEntry(
