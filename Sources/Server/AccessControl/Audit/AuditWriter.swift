@@ -218,9 +218,14 @@ package final class AuditWriter: Sendable {
                     if other == nil { return true }
                     attempt = nil
                 }
-                let key = try await ClusterKey.audit.current(.probe(linearizable: false), in: store)
-                let base = try await AuditRecords.read(
-                    .system, .probe(linearizable: false), from: store)
+                let (stored, base) = try await store.systemRead(.probe(linearizable: false)) {
+                    reader throws(RecordReadFailure) -> (ClusterKey.Stored?, AuditRecords) in
+                    (try ClusterKey.audit.read(reader), try AuditRecords(.system, reader))
+                }
+                guard let key = stored else {
+                    _ = try await ClusterKey.audit.current(.probe(linearizable: false), in: store)
+                    continue
+                }
                 try await replicas.repair(base)
                 attempt = (
                     try block(of: batch, after: base.head, try signingKey(key)), base, key.isCurrent

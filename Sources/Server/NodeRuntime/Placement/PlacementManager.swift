@@ -30,8 +30,8 @@ final class PlacementManager: NodeComponent {
     private let keeper: MembershipKeeper
     /// A backup asks for all placements once for each group.
     private let lastRead = Mutex<(index: LogIndex, records: PlacementRecords)?>(nil)
-    /// The revision of the records that were last made known.
-    private let announced = Mutex<UInt64?>(nil)
+    /// The records that were last made known.
+    private let announced = Mutex<PlacementRecords?>(nil)
     /// The last inputs from which no step followed.
     private let settled = Mutex<StepInputs?>(nil)
     private let promotions = Mutex<
@@ -122,13 +122,18 @@ final class PlacementManager: NodeComponent {
             return read
         }
         return read.flatMap(\.self).map { records in
-            if onlyIfNew, announced.withLock({ $0 == records.revision }) { return records }
+            if onlyIfNew, announced.withLock({ $0?.revision == records.revision }) {
+                return records
+            }
             membership.roster.learn(records)
             host.follow(records)
-            let before = announced.withLock { exchange(&$0, with: records.revision) }
-            if before != records.revision {
-                // Under load this also repeats a drain's handovers, which skip a voter that lags.
-                membership.keeper.wake()
+            let before: PlacementRecords? = announced.withLock { exchange(&$0, with: records) }
+            // Under load this also repeats a drain's handovers, which skip a voter that lags.
+            if before?.revision != records.revision { membership.keeper.wake() }
+            // Audit blocks raise the revision too. A follower that they woke would refresh, and so wake all again.
+            if before?.placements != records.placements || before?.shardMaps != records.shardMaps
+                || before?.cluster.zones != records.cluster.zones
+            {
                 board.changes.notify()
             }
             return records
