@@ -671,7 +671,7 @@ let package = Package(
                 "SnapshotArchive", "Primitives", "PeerProtocol", "Threading", "StoreAPI",
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
                 log, "BackupRepository", "Cryptography", "TransportSecurity", "Transfers",
-                "Coordination", "Transactions",
+                "Coordination", "Transactions", "FHIRAPI", "FHIRDatabase",
             ]),
         test("SpineFHIRTests", ["SpineFHIR", "JSON", "Primitives"]),
         test(
