@@ -32,10 +32,15 @@ extension FHIRResponder {
                 admitted = try await admit(nil, head, peer, requestID).service
             }
             audit = admitted.audit
+            let reads: RequestReads? = head.method == .get ? RequestReads() : nil
+            // The audit log's lookups must not be abandoned with the client.
+            defer { reads?.end() }
+            if let reads { upload.client.onLeaving { reads.abandon() } }
             let own = FHIRContext {
                 $0.caller = FHIRCaller(
                     peer: peer, requestID: requestID, admission: audit?.admission)
                 $0.parsed = ParsedResources()
+                $0.reads = reads
             }
             context = own
             let base = try baseURL(head, upload.client)

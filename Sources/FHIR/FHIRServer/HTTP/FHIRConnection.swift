@@ -24,8 +24,15 @@ protocol FHIRConnection: AnyObject, Sendable {
     func whileConnected<Value: Sendable>(_ body: @escaping @Sendable () async -> Value) async
         -> Value
 
+    /// Has `body` called if the client goes away during this request. `whileConnected` replaces it.
+    func onLeaving(_ body: @escaping @Sendable () -> Void)
+
     /// Ends the response so that it does not look complete.
     func abort()
+}
+
+extension FHIRConnection {
+    func onLeaving(_ body: @escaping @Sendable () -> Void) {}
 }
 
 final class SocketConnection: FHIRConnection {
@@ -80,6 +87,8 @@ final class SocketConnection: FHIRConnection {
         }
         return value
     }
+
+    func onLeaving(_ body: @escaping @Sendable () -> Void) { exchange.onDisconnect(body) }
 
     func abort() { exchange.abort() }
 }
