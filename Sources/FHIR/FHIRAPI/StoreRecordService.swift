@@ -17,6 +17,7 @@ package struct StoreRecordService: RecordService {
     private let publicStore: any Store
     private let keyspace: KeyspaceID
     private let isServed: @Sendable () -> Bool
+    private let sharesRounds: Bool
 
     private static let moved = RecordServiceError.unavailable(
         reason: "this member's replica of the base has been moved or deleted")
@@ -30,18 +31,37 @@ package struct StoreRecordService: RecordService {
     ) {
         self.keyspace = keyspace
         self.isServed = isServed
+        sharesRounds = keyspace.isFHIR && !keyspace.isShard
         self.store = store
         self.publicStore = publicStore ?? store
     }
 
-    private func origin(of caller: FHIRCaller?, on loop: (any EventLoop)? = nil)
-        -> HTTPRequestOrigin
-    {
-        let context: FHIRContext? = FHIRContext.current
+    /// - Parameter reads: the part of the request that a read belongs to.
+    private func origin(
+        in context: FHIRContext?, on loop: (any EventLoop)? = nil, among reads: RequestReads? = nil,
+        isStoppable: Bool = true
+    ) -> HTTPRequestOrigin {
+        let caller: FHIRCaller? = context?.values.caller
+        var isAbandoned: (@Sendable () -> Bool)?
+        if let reads, isStoppable { isAbandoned = { reads.isAbandoned } }
         return HTTPRequestOrigin(
             peer: caller?.peer, requestID: caller?.requestID, ticket: caller?.ticket,
             trace: context?.values.trace, loop: loop, actor: caller?.admission?.actor,
-            earlierWork: context?.values.account?.work ?? 0)
+            earlierWork: context?.values.account?.work ?? 0, sharedRounds: rounds(of: reads),
+            isAbandoned: isAbandoned)
+    }
+
+    /// nil for keyspace `system`, whose reads renew leases that other requests rely on.
+    private func rounds(of reads: RequestReads?) -> SharedRounds? {
+        guard let reads, sharesRounds else { return nil }
+        let known: any AnyObject & Sendable = reads.rounds { SharedRounds() }
+        return known as? SharedRounds
+    }
+
+    package func beginRound() {
+        guard let shared = rounds(of: FHIRContext.current?.openReads), isServed(), store.takesReads
+        else { return }
+        store.beginRound(of: keyspace, among: shared)
     }
 
     package var status: RecordServiceStatus {
@@ -54,6 +74,7 @@ package struct StoreRecordService: RecordService {
     package func wait(
         whileStatusIs seen: RecordServiceStatus, until deadline: ContinuousClock.Instant?
     ) async {
+        FHIRContext.current?.values.reads?.end()
         while !Task.isCancelled, deadline.map({ .now < $0 }) ?? true {
             let signal: ChangeSignal = store.progress(of: keyspace)
             let count: UInt64 = signal.count
@@ -63,7 +84,7 @@ package struct StoreRecordService: RecordService {
     }
 
     package func mayNotify() async -> Bool {
-        let context = RequestContext(origin(of: FHIRCaller.current), keyspace: keyspace)
+        let context = RequestContext(origin(in: FHIRContext.current), keyspace: keyspace)
         // Of the two sides of a mirror, only the one that serves delivers.
         let phase = await store.value(.serializable, context) { $0.transfer.phase }
         guard case .success(.serving) = phase else { return false }
@@ -103,10 +124,12 @@ package struct StoreRecordService: RecordService {
     ) {
         guard isServed() else { throw Self.moved }
         guard store.takesWrites else { throw RecordServiceError(.overloaded) }
-        let caller = FHIRCaller.current
-        var context = RequestContext(origin(of: caller), keyspace: keyspace)
+        let request: FHIRContext? = FHIRContext.current
+        // A later read may have to see what was acknowledged before this write.
+        request?.values.reads?.end()
+        var context = RequestContext(origin(in: request), keyspace: keyspace)
         // A partition's store has no access control, which would name the author.
-        context.actor = caller?.admission?.actor
+        context.actor = request?.values.caller?.admission?.actor
         let outcome = try await store.submit(body, context)
             .mapError { RecordServiceError($0) }.get()
         return (outcome, try outcome.result.mapError(RecordServiceError.refused).get())
@@ -155,16 +178,9 @@ package struct StoreRecordService: RecordService {
         linearizable: Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
-        try await read(linearizable: linearizable, discard: {}, body)
-    }
-
-    private func read<Value: Sendable>(
-        linearizable: Bool, discard: () -> Void,
-        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
-    ) async throws(RecordServiceError) -> Value {
         let memory = ReadMemory(store.limits.memory)
         while true {
-            let (source, origin) = try prepareRead(on: nil)
+            let (source, origin) = try prepareRead(on: nil, isStoppable: true)
             let result: Result<Value?, NodeError> = await source.scan(
                 keyspace, mode: ReadMode(linearizable: linearizable), for: origin
             ) { reader throws(RecordReadFailure) -> Value? in
@@ -172,46 +188,77 @@ package struct StoreRecordService: RecordService {
                 return memory.fits(bytes) ? .some(value) : .none
             }
             if let value = try finish(result, memory) { return value }
-            discard()
             try await memory.awaitRoom()
         }
     }
 
     package func readBriefly(
-        linearizable: Bool, on loop: (any EventLoop)?, discard: @Sendable () -> Void,
-        _ body: @escaping BriefRead
+        linearizable: Bool, on loop: (any EventLoop)?, isStoppable: Bool,
+        discard: @Sendable () -> Void, _ body: @escaping BriefRead
     ) async throws(RecordServiceError) -> (any Error)? {
-        guard let loop else {
-            return try await read(linearizable: linearizable, discard: discard, body)
-        }
         let memory = ReadMemory(store.limits.memory)
+        let mode = ReadMode(linearizable: linearizable)
         while true {
-            let (source, origin) = try prepareRead(on: loop)
-            var context = RequestContext(origin, keyspace: keyspace)
-            context.isBrief = true
-            let result: Result<(any Error)??, NodeError> = await withUnsafeContinuation { waiting in
-                source.scan(mode: ReadMode(linearizable: linearizable), context) {
-                    reader throws(RecordReadFailure) -> (any Error)?? in
-                    let (failure, bytes) = try body(reader)
-                    return memory.fits(bytes) ? .some(failure) : .none
-                } completion: {
-                    waiting.resume(returning: $0)
+            let (source, origin) = try prepareRead(on: loop, isStoppable: isStoppable)
+            let result: Result<BriefOutcome?, NodeError> = await withTaskCancellationHandler {
+                await withUnsafeContinuation { (waiting: BriefContinuation) in
+                    start(body, mode, in: source, for: origin, memory, waiting)
                 }
+            } onCancel: {
+                if isStoppable { origin.cancel() }
             }
-            if let failure = try finish(result, memory) { return failure }
+            if let outcome = try finish(result, memory) { return outcome.failure }
             discard()
             try await memory.awaitRoom()
         }
     }
 
-    private func prepareRead(on loop: (any EventLoop)?) throws(RecordServiceError) -> (
-        any Store, HTTPRequestOrigin
+    private func start(
+        _ body: @escaping BriefRead, _ mode: ReadMode, in source: any Store,
+        for origin: HTTPRequestOrigin, _ memory: ReadMemory, _ waiting: BriefContinuation
     ) {
+        var made = RequestContext(origin, keyspace: keyspace)
+        made.isBrief = origin.loop != nil
+        made.mayCompleteAtOnce = true
+        let context: RequestContext = made
+        source.read(mode, context) { given in
+            var found: Result<RecordReader, NodeError> = given
+            if case .success(var reader) = given, reader.isBrief, reader.pendingTransactions.isEmpty
+            {
+                var outcome: BriefOutcome?
+                let hasOutcome: Bool = source.attemptInMemory {
+                    // A read thread meets any real failure again, and reports it.
+                    do throws(RecordReadFailure) {
+                        outcome = try memory.outcome(of: body, reader)
+                    } catch {
+                        return false
+                    }
+                    return true
+                }
+                if hasOutcome { return waiting.resume(returning: .success(outcome)) }
+                reader.needsReadThread = true
+                found = .success(reader)
+            }
+            source.scan(found, context) { reader throws(RecordReadFailure) -> BriefOutcome? in
+                try memory.outcome(of: body, reader)
+            } completion: { (result: Result<BriefOutcome?, NodeError>) in
+                waiting.resume(returning: result)
+            }
+        }
+    }
+
+    private func prepareRead(on loop: (any EventLoop)?, isStoppable: Bool)
+        throws(RecordServiceError) -> (any Store, HTTPRequestOrigin)
+    {
         guard isServed() else { throw Self.moved }
         guard store.takesReads else { throw RecordServiceError(.overloaded) }
-        let caller = FHIRCaller.current
-        let isPublic = caller.map { $0.admission == nil } ?? false
-        return (isPublic ? publicStore : store, origin(of: caller, on: loop))
+        let context: FHIRContext? = FHIRContext.current
+        let caller: FHIRCaller? = context?.values.caller
+        let isPublic: Bool = caller.map { $0.admission == nil } ?? false
+        return (
+            isPublic ? publicStore : store,
+            origin(in: context, on: loop, among: context?.openReads, isStoppable: isStoppable)
+        )
     }
 
     /// - Returns: nil if the result did not fit.
@@ -230,6 +277,13 @@ package struct StoreRecordService: RecordService {
     }
 }
 
+/// The result of a `BriefRead` that fits into the memory budget.
+private struct BriefOutcome: Sendable {
+    let failure: (any Error)?
+}
+
+private typealias BriefContinuation = UnsafeContinuation<Result<BriefOutcome?, NodeError>, Never>
+
 /// The memory of one read's result. The reading thread and the task never use it at the same time.
 private final class ReadMemory: @unchecked Sendable {
     private let budget: MemoryBudget
@@ -246,6 +300,14 @@ private final class ReadMemory: @unchecked Sendable {
         let own = charge ?? MemoryCharge(to: request?.account ?? RequestAccount(in: budget))
         (charge, self.bytes) = (own, bytes)
         return own.resize(forRead: bytes) == nil
+    }
+
+    /// - Returns: nil if the result does not fit.
+    func outcome(of body: BriefRead, _ reader: RecordReader) throws(RecordReadFailure)
+        -> BriefOutcome?
+    {
+        let (failure, size) = try body(reader)
+        return fits(size) ? BriefOutcome(failure: failure) : nil
     }
 
     /// The task has taken the result.

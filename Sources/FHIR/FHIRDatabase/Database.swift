@@ -21,6 +21,7 @@ package struct Database: Sendable {
         let services: BaseServices
         let moment: SharedMoment?
         let memberBases = Mutex<(origins: [String], former: String?, urls: [String])>(([], nil, []))
+        let called = Mutex<Called?>(nil)
 
         init(
             _ records: any RecordService, _ settings: DatabaseSettings,
@@ -30,6 +31,13 @@ package struct Database: Sendable {
             (self.records, self.settings, self.newID) = (records, settings, newID)
             services = settings.services
         }
+    }
+
+    /// The other base that was called last.
+    private struct Called: Sendable {
+        /// It identifies the replica.
+        weak var derived: DerivedValues?
+        let db: Database
     }
 
     /// Whom the database acts for.
@@ -100,6 +108,21 @@ package struct Database: Sendable {
         var other = self
         other.principal = .of(access, audit)
         return other
+    }
+
+    /// Another base that this member serves, for a call without access control.
+    func calling(_ other: FHIRBase) -> Database {
+        let derived: DerivedValues = other.derived
+        let known: Database? = base.called.withLock { $0?.derived === derived ? $0?.db : nil }
+        if let known { return known }
+        let made = Database(
+            records: other.directRecords, settings: settings.of(other, isCalled: true),
+            for: .server(.patientLookup))
+        // A move changes the services of a partitioned base.
+        if other.partitioned == nil {
+            base.called.withLock { $0 = Called(derived: derived, db: made) }
+        }
+        return made
     }
 
     /// Set while `readTogether` runs in a partitioned base.
@@ -205,8 +228,11 @@ package struct Database: Sendable {
     /// One page of a search, whose resources are noted for the audit log.
     package func search(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
         let page: SearchsetPage = try await Searcher(db: self).page(asked)
-        for resource in page.matches { audit?.noteRead(resource) }
-        for resource in page.added.included { audit?.noteRead(resource) }
+        guard let audit else { return page }
+        await EventLoopExecutor.leave(toParse: page.matches.lazy.map { $0.record }) {
+            for resource in page.matches { audit.noteRead(resource) }
+            for resource in page.added.included { audit.noteRead(resource) }
+        }
         return page
     }
 

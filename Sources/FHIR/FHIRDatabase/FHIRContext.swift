@@ -16,6 +16,8 @@ package final class FHIRContext: Sendable {
         package var caller: FHIRCaller?
         /// nil unless the request shares its parsed resources among all its views.
         package var parsed: ParsedResources?
+        /// Set for a part of the request that only reads.
+        package var reads: RequestReads?
         /// The views only feed a write, whose commit checks what they have read.
         var isRechecking: Bool = false
         /// False for streams, and for operations that must not stop between their writes.

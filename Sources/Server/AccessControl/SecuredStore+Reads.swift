@@ -262,6 +262,10 @@ extension SecuredStore {
         }
     }
 
+    package func beginRound(of keyspace: KeyspaceID, among rounds: SharedRounds) {
+        store.beginRound(of: keyspace, among: rounds)
+    }
+
     package func attemptInMemory(_ body: () -> Bool) -> Bool { store.attemptInMemory(body) }
 
     package func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {

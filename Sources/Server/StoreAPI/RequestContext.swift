@@ -23,6 +23,9 @@ package struct RequestContext: Sendable {
     /// The read is likely to be short, so `Store.read` may complete on the origin's event loop. The completion must then
     /// not block, and must read rows only through `Store.attemptInMemory` or `Store.scan`.
     package var isBrief = false
+    /// A brief read that needs no round may complete before `Store.read` returns. The caller must not be within a turn of
+    /// consensus or another read.
+    package var mayCompleteAtOnce = false
     private let origin: any RequestOrigin
 
     package init(_ origin: any RequestOrigin, keyspace: KeyspaceID) {
@@ -64,6 +67,7 @@ package struct RequestContext: Sendable {
         return String(address[..<(address.lastIndex(of: ":") ?? address.endIndex)])
     }
     package var earlierWork: Int { origin.earlierWork }
+    package var sharedRounds: SharedRounds? { origin.sharedRounds }
     /// A gRPC call, which includes the JSON gateway's. False for FHIR, probes and background work.
     package var isRPC: Bool { type(of: origin) != HTTPRequestOrigin.self }
 
@@ -154,6 +158,8 @@ package protocol RequestOrigin: AnyObject, Sendable {
     var actor: String? { get }
     /// About the microseconds that the request's earlier reads have taken.
     var earlierWork: Int { get }
+    /// nil if each linearizable read takes a round of its own, as those of shards always do.
+    var sharedRounds: SharedRounds? { get }
 }
 
 extension RequestOrigin {
@@ -163,6 +169,7 @@ extension RequestOrigin {
     package var loop: (any EventLoop)? { nil }
     package var actor: String? { nil }
     package var earlierWork: Int { 0 }
+    package var sharedRounds: SharedRounds? { nil }
 }
 
 /// The origin of an HTTP request. HTTP has no deadline.
@@ -174,14 +181,18 @@ package final class HTTPRequestOrigin: RequestOrigin {
     package let isRemote: Bool
     package let actor: String?
     package let earlierWork: Int
+    package let sharedRounds: SharedRounds?
+    private let isAbandoned: (@Sendable () -> Bool)?
     private let peer: SocketAddress?
     private let cancelled = Atomic(false)
 
     package init(
         peer: SocketAddress?, requestID: String?, ticket: (any AnyObject & Sendable)? = nil,
         trace: RequestTrace? = nil, loop: (any EventLoop)? = nil, isRemote: Bool = false,
-        actor: String? = nil, earlierWork: Int = 0
+        actor: String? = nil, earlierWork: Int = 0, sharedRounds: SharedRounds? = nil,
+        isAbandoned: (@Sendable () -> Bool)? = nil
     ) {
+        (self.sharedRounds, self.isAbandoned) = (sharedRounds, isAbandoned)
         (self.actor, self.earlierWork) = (actor, earlierWork)
         self.isRemote = isRemote
         self.loop = loop
@@ -193,7 +204,7 @@ package final class HTTPRequestOrigin: RequestOrigin {
 
     package var caller: Caller { Caller(peer: peer) }
     package var deadline: NIODeadline? { nil }
-    package var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
+    package var isCancelled: Bool { cancelled.load(ordering: .relaxed) || isAbandoned?() == true }
 
     package func cancel() { cancelled.store(true, ordering: .relaxed) }
 }

@@ -67,6 +67,8 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
     func authorize(reading ranges: [KeyRange], _ context: RequestContext) throws(EtcdError)
         -> RequestContext
     func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion)
+    /// Begins the round that a later read will need, so that it leaves with those of other keyspaces. It reveals nothing.
+    func beginRound(of keyspace: KeyspaceID, among rounds: SharedRounds)
     /// Also gives the staleness of the read, where it is known. Refused if the member is overloaded.
     func read(
         consistency: ReadConsistency, _ context: RequestContext,
@@ -139,8 +141,10 @@ extension Store {
     package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {}
 }
 
-/// For a store that makes no brief readers.
+/// For a store that makes no brief readers, and takes no rounds.
 extension Store {
+    package func beginRound(of keyspace: KeyspaceID, among rounds: SharedRounds) {}
+
     package func attemptInMemory(_ body: () -> Bool) -> Bool { false }
 }
 

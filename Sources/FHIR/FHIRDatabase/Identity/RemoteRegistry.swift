@@ -14,7 +14,16 @@ struct RemoteRegistry: Sendable {
         (self.db, owner, name) = (db, remote.owner, remote.base)
     }
 
-    /// One read, which sees every acknowledged change of an identity.
+    /// Begins the round of a later lookup among the current `RequestReads`, if this member has a replica.
+    func beginRound() async {
+        guard let bases = db.bases, !bases.lacksMajority(name),
+            case .here(let base) = await bases.locate(name, confirming: false)
+        else { return }
+        base.directRecords.beginRound()
+    }
+
+    /// One read, which sees every change of an identity that was acknowledged before it, or before the current
+    /// `RequestReads` began.
     ///
     /// - Throws: `unavailable` if the registry's base does not respond.
     func identities(of numbers: Set<String>, withDetails: Bool = false, at past: ChangePoint? = nil)
@@ -24,6 +33,28 @@ struct RemoteRegistry: Sendable {
         if let past {
             return try await send(PastIdentityCall(numbers: Array(numbers), point: past))
         }
+        let reads: RequestReads? = numbers.count == 1 ? FHIRContext.current?.openReads : nil
+        let found: RegistryReads.Known
+        if let earlier = reads?.patient, numbers.contains(earlier.number) {
+            found = earlier.known
+        } else {
+            found = try await lookUp(numbers, withDetails: withDetails)
+            if withDetails, let number = numbers.first {
+                reads?.remember(RequestReads.Patient(number: number, known: found))
+            }
+        }
+        guard db.holdMode == .passed else { return found }
+        return found.mapValues { identity in
+            var stored = identity
+            stored?.held = []
+            stored?.heldLinks = []
+            return stored
+        }
+    }
+
+    private func lookUp(_ numbers: Set<String>, withDetails: Bool) async throws(FHIRFailure)
+        -> RegistryReads.Known
+    {
         let call = IdentityCall(numbers: Array(numbers))
         let found: RegistryReads.Known
         do throws(FHIRFailure) {
@@ -39,13 +70,7 @@ struct RemoteRegistry: Sendable {
             }
             found = try await identities(DetailedIdentityCall(plain: call), witness, after: error)
         }
-        guard db.holdMode == .passed else { return found }
-        return found.mapValues { identity in
-            var stored = identity
-            stored?.held = []
-            stored?.heldLinks = []
-            return stored
-        }
+        return found
     }
 
     /// From the replicas that remain.
@@ -99,12 +124,7 @@ extension Database {
             do throws(FHIRFailure) {
                 switch await settings.bases?.locate(name, confirming: confirming) ?? .unknown {
                 case .here(let base):
-                    return try await here(
-                        Database(
-                            records: base.directRecords,
-                            settings: settings.of(base, isCalled: true),
-                            for: .server(.patientLookup)
-                        ))
+                    return try await here(calling(base))
                 case .elsewhere(let members):
                     let remote = RemotePartition(
                         base: name, incarnation: 0, number: PartitionLayout.first,

@@ -43,7 +43,7 @@ extension Database {
             guard unlessHolding else {
                 return try await replica.record(key, at: snapshot.revisions[PartitionLayout.first])
             }
-            return try await replica.withReader { reader in
+            return try await replica.withReader(isBrief: FHIRContext.isOnLoop) { reader in
                 let record: Record? =
                     try HoldMarker(in: reader)?.concerns(key) == true ? nil : reader.record(key)
                 return (record, record?.value.count ?? 0)

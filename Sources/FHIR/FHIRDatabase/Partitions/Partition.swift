@@ -37,26 +37,29 @@ package struct Partition: Sendable {
     /// As `Database.withView`, with this replica as the view's reader.
     package func withView<Value: Sendable>(
         base: String = "", at revision: Revision? = nil, linearizable: Bool = true,
-        for permissions: SMARTPermissions = .search, isOptimistic: Bool = false,
-        isBrief: Bool = false, _ body: @escaping @Sendable (SearchView) throws -> Value
+        for permissions: SMARTPermissions = .search, hints: ReadHints = ReadHints(),
+        isOptimistic: Bool = false, isBrief: Bool = false,
+        _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Value {
         let options = ViewOptions(
             base: base, revision: revision, isLinearizable: linearizable, permissions: permissions,
-            isBrief: isBrief, isOptimistic: isOptimistic)
+            hints: hints, isBrief: isBrief, isOptimistic: isOptimistic)
         return try await ViewRunner(self).run(options, body).value
     }
 
     /// `RecordService.read` with the errors as failures of the request.
     ///
     /// - Parameter whileClosed: also reads a partition that follows the source of a move, and so may be behind.
+    /// - Parameter isBrief: as in `ViewOptions`.
     @_semantics("optimize.sil.specialize.generic.never")
     package func withReader<Value: Sendable>(
-        linearizable: Bool = true, whileClosed: Bool = false,
+        linearizable: Bool = true, whileClosed: Bool = false, isBrief: Bool = false,
         _ body: @escaping @Sendable (RecordReader) throws -> (Value, bytes: Int)
     ) async throws(FHIRFailure) -> Value {
         let slot = ResultSlot<Value>()
         try await read(
-            linearizable: linearizable, whileClosed: whileClosed, on: nil,
+            linearizable: linearizable, whileClosed: whileClosed,
+            on: isBrief ? FHIRContext.current?.values.loop : nil,
             discard: { slot.value = nil }
         ) { reader in
             let (value, bytes) = try body(reader)
@@ -93,8 +96,10 @@ package struct Partition: Sendable {
         }
         let failure: (any Error)?
         do {
+            // An audit entry must name its patients even if the client has gone.
             failure = try await records.readBriefly(
-                linearizable: linearizable, on: loop, discard: discard, attempt)
+                linearizable: linearizable, on: loop, isStoppable: db.access.work != .audit,
+                discard: discard, attempt)
         } catch {
             // Only a linearizable read waits for a lock.
             guard case .refused(.locked) = error, !linearizable else { throw FHIRFailure(error) }

@@ -29,7 +29,8 @@ extension PolicyCheck {
             caller.mode == .counting || caller.rights.isSuperset(of: [.override, .restricted])
         do {
             let found = try await db.asServer(.policyFacts).withView(
-                linearizable: caller.mode == .enforced
+                linearizable: caller.mode == .enforced,
+                isBrief: changes.count == 1 && FHIRContext.isOnLoop
             ) {
                 view in
                 try view.prefetch(

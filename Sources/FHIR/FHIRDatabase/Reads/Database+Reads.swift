@@ -66,7 +66,9 @@ extension Database {
         _ key: Bytes, for permissions: SMARTPermissions, patient: String? = nil,
         _ body: @escaping @Sendable (SearchView) throws -> Record
     ) async throws(FHIRFailure) -> SealedRecord {
-        let found: ShownRecord = try await withView(for: permissions, isOptimistic: true) { view in
+        let found: ShownRecord = try await withView(
+            for: permissions, isOptimistic: true, isBrief: FHIRContext.isOnLoop
+        ) { view in
             view.checkForReview(key)
             do {
                 let record: Record = try body(view)

@@ -26,13 +26,16 @@ struct ViewOptions: Sendable {
 
 /// Reads that a view is known to need, so that they take no round of their own. They do not change its result.
 package struct ReadHints: Sendable {
-    /// An NHS number whose identity and details it resolves.
+    /// An NHS number whose identity and details it resolves. If the registry is in another base, they are looked up first.
     var patient: String?
     /// The key of a resource that it reads together with the first Bundle that this refers to.
     var withBundle: Bytes?
+    /// It resolves an NHS number that it has yet to find. The registry's round then begins with the view's own, so the
+    /// lookup may miss a change that is acknowledged meanwhile.
+    var needsRegistry: Bool
 
-    package init(patient: String? = nil, withBundle: Bytes? = nil) {
-        (self.patient, self.withBundle) = (patient, withBundle)
+    package init(patient: String? = nil, withBundle: Bytes? = nil, needsRegistry: Bool = false) {
+        (self.patient, self.withBundle, self.needsRegistry) = (patient, withBundle, needsRegistry)
     }
 }
 
@@ -159,14 +162,20 @@ struct ViewRunner: Sendable {
     private let db: Database
     /// nil if the view reaches every partition by lookups.
     private let own: Partition?
+    /// Of `own`, which is costly to copy.
+    private let ownNumber: Int?
     private let start: PartitionSnapshot
 
     init(_ db: Database, at snapshot: PartitionSnapshot = PartitionSnapshot()) {
         (self.db, start) = (db, snapshot)
-        own = db.settings.partitioned == nil ? db.replica : nil
+        let replica: Partition? = db.hasWholeViews ? db.replica : nil
+        ownNumber = replica?.number
+        own = replica
     }
 
-    init(_ own: Partition) { (db, self.own, start) = (own.db, own, own.snapshot) }
+    init(_ own: Partition) {
+        (db, self.own, ownNumber, start) = (own.db, own, own.number, own.snapshot)
+    }
 
     /// - Returns: also the revisions of the partitions that were read.
     @_semantics("optimize.sil.specialize.generic.never")
@@ -194,7 +203,7 @@ struct ViewRunner: Sendable {
         _ body: @escaping @Sendable (SearchView) throws -> Int
     ) async throws(FHIRFailure) -> PartitionSnapshot {
         let rounds: Rounds
-        if own == nil, options.isLinearizable, start.moments == nil, start.revisions.isEmpty {
+        if ownNumber == nil, options.isLinearizable, start.moments == nil, start.revisions.isEmpty {
             let isRechecked = options.isRechecked || Database.isRechecking
             rounds = try await db.atOneMoment(isRechecked: isRechecked) { _, read in
                 isRechecked
@@ -208,18 +217,55 @@ struct ViewRunner: Sendable {
             }.value
         } else {
             rounds = Rounds(db, options, start, body, discard)
-            try await run(rounds)
+            if options.hints.patient != nil || options.hints.needsRegistry,
+                db.services.remoteRegistry != nil, FHIRContext.current?.openReads == nil
+            {
+                try await runSharingRounds(rounds)
+            } else {
+                try await run(rounds)
+            }
         }
         if let failure = rounds.failure { throw failure }
         return rounds.snapshot
+    }
+
+    /// A view writes nothing, so it can be a `RequestReads` of its own in any request.
+    private func runSharingRounds(_ rounds: Rounds) async throws(FHIRFailure) {
+        let reads = RequestReads()
+        defer { reads.end() }
+        let context = FHIRContext { $0.reads = reads }
+        do { try await context.run { try await run(rounds) } } catch {
+            throw FHIRFailure(wrapping: error)
+        }
+    }
+
+    /// Lets the rounds of both bases leave in one turn of consensus, and gives the view its patient before its first run.
+    ///
+    /// - Returns: the failure of that lookup, which counts only if the view asks for the patient.
+    private func prepare(_ rounds: Rounds, with registry: RemoteRegistry, _ reads: RequestReads?)
+        async -> (number: String, failure: FHIRFailure)?
+    {
+        guard rounds.options.registryState == nil else { return nil }
+        let hinted: String? = rounds.options.hints.patient ?? reads?.patient?.number
+        guard let number = hinted else {
+            if rounds.options.hints.needsRegistry { await registry.beginRound() }
+            return nil
+        }
+        if rounds.options.isLinearizable { own?.records.beginRound() }
+        do throws(FHIRFailure) {
+            rounds.identities = try await registry.identities(of: [number], withDetails: true)
+            return nil
+        } catch {
+            return (number, error)
+        }
     }
 
     private func run(_ rounds: Rounds) async throws(FHIRFailure) {
         let (base, registry) = (db.settings.partitioned, RemoteRegistry(db))
         let context: FHIRContext? = FHIRContext.current
         let loop: (any EventLoop)? = rounds.options.isBrief ? context?.values.loop : nil
-        if let own, rounds.options.revision == nil {
-            rounds.options.revision = rounds.snapshot.revisions[own.number]
+        if let ownNumber, rounds.options.revision == nil {
+            rounds.options.revision = rounds.snapshot.revisions[ownNumber]
         }
         rounds.known.definitions = base?.definitions.leased(db)
         rounds.known.isPast = rounds.snapshot.isPast
@@ -228,26 +274,24 @@ struct ViewRunner: Sendable {
         var (work, bytes) = (0, 0)
         rounds.parsed =
             context?.values.parsed ?? (base == nil && registry == nil ? nil : ParsedResources())
-        if own == nil { bytes += try await fetchByLocalClaim(rounds) }
-        for round in 0..<db.limits.lookupRoundsMax {
-            let isLinearizable: Bool = rounds.options.isLinearizable && round == 0
+        var unresolved: (number: String, failure: FHIRFailure)?
+        if ownNumber == nil {
             // Without a partition of its own, the first run reads nothing.
-            if let registry, let own, let number = rounds.options.hints.patient {
-                async let found = registry.identities(of: [number], withDetails: true)
-                try await run(rounds, in: own, linearizable: isLinearizable, on: loop)
-                do { rounds.identities = try await found } catch {
-                    throw FHIRFailure(wrapping: error)
-                }
-            } else if let own {
+            bytes += try await fetchByLocalClaim(rounds)
+        } else if let registry {
+            unresolved = await prepare(rounds, with: registry, context?.openReads)
+        }
+        for round in 0..<db.limits.lookupRoundsMax {
+            if let own {
+                let isLinearizable: Bool = rounds.options.isLinearizable && round == 0
                 try await run(rounds, in: own, linearizable: isLinearizable, on: loop)
             } else {
                 try rounds.runByLookups()
             }
-            rounds.options.hints.patient = nil
-            if let own, base != nil {
-                rounds.snapshot.revisions[own.number] = rounds.revision
+            if let ownNumber, base != nil {
+                rounds.snapshot.revisions[ownNumber] = rounds.revision
                 rounds.options.revision = rounds.revision
-                rounds.snapshot.add(rounds.revision, rounds.reading, of: own.number)
+                rounds.snapshot.add(rounds.revision, rounds.reading, of: ownNumber)
             }
             // Each lookup costs about as much as a resource, whatever it finds.
             let used: Int = rounds.work + rounds.missing.count * SearchLimits.resourceWork
@@ -267,8 +311,13 @@ struct ViewRunner: Sendable {
             let numbers = rounds.missingNumbers.filter {
                 rounds.identities?.index(forKey: $0) == nil
             }
-            if let registry, !numbers.isEmpty {
-                let (withDetails, past) = (rounds.wantsDetails, rounds.options.registryState)
+            if let unresolved, numbers.contains(unresolved.number) { throw unresolved.failure }
+            let (withDetails, past) = (rounds.wantsDetails, rounds.options.registryState)
+            if let registry, !numbers.isEmpty, rounds.missing.isEmpty {
+                let identities: RegistryReads.Known = try await registry.identities(
+                    of: numbers, withDetails: withDetails, at: past)
+                rounds.identities?.merge(identities) { $1 }
+            } else if let registry, !numbers.isEmpty {
                 async let found = registry.identities(
                     of: numbers, withDetails: withDetails, at: past)
                 bytes += try await fetch(rounds.missing, into: rounds)

@@ -1,5 +1,6 @@
 import FHIRSearch
 import RecordModel
+import Synchronization
 import Threading
 
 /// Finds one page of a search, with its total and links. A `SearchCall` finds the matches: in the view that shows the
@@ -32,10 +33,19 @@ struct SearchPager: Sendable {
                 at: position.snapshot
             ).value.page
         }
+        let caches: FHIRCaches = db.settings.caches
+        let number: String? = db.services.remoteRegistry == nil ? nil : asked.nhsNumber
+        // A base whose patients are its own must not wait for the registry.
+        let follows: Bool = !db.services.isEmpty || caches.followsRegistry.load(ordering: .relaxed)
         return try await db.replica.withView(
-            base: asked.base, at: position?.revisions[PartitionLayout.first], isOptimistic: true,
+            base: asked.base, at: position?.revisions[PartitionLayout.first],
+            hints: ReadHints(patient: follows ? number : nil), isOptimistic: true,
             isBrief: asked.isBrief
         ) { view in
+            if number != nil {
+                let isFollowed: Bool = try view.patientRecords.followsRegistry()
+                caches.followsRegistry.store(isFollowed, ordering: .relaxed)
+            }
             var page = try SearchPager(asked, from: position, in: db).page(in: view)
             if let probe {
                 page.notices += WithheldProbe.notices(

@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRSearch
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -46,6 +47,14 @@ package struct SearchsetRequest: Sendable {
         guard [nil, "none", "estimate", "accurate"].contains(total) else {
             throw FHIRFailure(.invalidRequest, .value, "_total must be none, estimate or accurate")
         }
+    }
+
+    /// The NHS number by which it names its patient, if it does.
+    var nhsNumber: String? {
+        guard let named = items.first(where: { WithheldProbe.patientNames.contains($0.name) })
+        else { return nil }
+        let end = String(decoding: named.value.utf8.suffix(10), as: UTF8.self)
+        return NHSNumber.isValid(end) ? end : nil
     }
 
     /// The parameters that select resources.

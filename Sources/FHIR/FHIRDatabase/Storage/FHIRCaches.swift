@@ -27,6 +27,8 @@ package final class FHIRCaches: Sendable {
     let spans = SpanCache()
     /// For a plain base.
     let links = LinkWatch()
+    /// Whether the last search by an NHS number found that the base follows a registry in another base.
+    let followsRegistry = Atomic(false)
     private let held = Atomic(false)
     private let settled = Atomic<Int64>(0)
 

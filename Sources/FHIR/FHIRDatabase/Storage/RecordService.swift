@@ -59,15 +59,18 @@ package protocol RecordService: Sendable {
     /// As `read`, for a body that normally reads few rows. It first runs on `loop` against memory only, so it must not
     /// block. If it needs the disk or exceeds a budget of rows and bytes, its reads fail, its result is discarded, and it
     /// runs again as for `read`. It must therefore not remember anything that it concludes from a failed read.
-    /// Cancelling the task does not stop it.
     ///
-    /// - Parameter loop: nil for a body that starts on a read thread, and can be cancelled.
+    /// - Parameter loop: nil for a body that starts on a read thread.
+    /// - Parameter isStoppable: false runs it to its end although the task is cancelled or the client has gone.
     /// - Parameter discard: frees the body's result, which has to wait for memory.
     func readBriefly(
-        linearizable: Bool, on loop: (any EventLoop)?, discard: @Sendable () -> Void,
-        _ body: @escaping BriefRead
+        linearizable: Bool, on loop: (any EventLoop)?, isStoppable: Bool,
+        discard: @Sendable () -> Void, _ body: @escaping BriefRead
     )
         async throws(RecordServiceError) -> (any Error)?
+
+    /// Begins the round for the reads of the current `RequestReads`, without waiting for it.
+    func beginRound()
 
     var status: RecordServiceStatus { get }
 
@@ -84,9 +87,11 @@ package typealias BriefRead =
     @Sendable (RecordReader) throws(RecordReadFailure) -> ((any Error)?, bytes: Int)
 
 extension RecordService {
+    package func beginRound() {}
+
     package func readBriefly(
-        linearizable: Bool, on loop: (any EventLoop)?, discard: @Sendable () -> Void,
-        _ body: @escaping BriefRead
+        linearizable: Bool, on loop: (any EventLoop)?, isStoppable: Bool,
+        discard: @Sendable () -> Void, _ body: @escaping BriefRead
     )
         async throws(RecordServiceError) -> (any Error)?
     {

@@ -203,7 +203,7 @@ final class Commit: Sendable {
             ($0.key, $0.isEdit, $0.keepsLabels)
         }
         guard !keys.isEmpty else { return [:] }
-        return try await db.withView(linearizable: false) { view in
+        return try await db.withView(linearizable: false, isBrief: FHIRContext.isOnLoop) { view in
             var versions: [Bytes: (version: Revision, tree: JSONObject?)] = [:]
             for (key, isEdit, keepsLabels) in keys {
                 guard let record = try view.record(key) else { continue }
@@ -234,7 +234,7 @@ final class Commit: Sendable {
     /// tell a deleted key from an unused one, so this read must not be stale.
     private func remains(ofDeleted keys: [Bytes]) async throws(FHIRFailure) -> [Bytes: JSONObject] {
         guard !keys.isEmpty else { return [:] }
-        return try await db.asServer(.writeCheck).withView { view in
+        return try await db.asServer(.writeCheck).withView(isBrief: FHIRContext.isOnLoop) { view in
             try keys.reduce(into: [:]) { found, key in
                 let name: ResourceKey? = ResourceKey(key)
                 found[key] = try name.flatMap {

@@ -10,7 +10,7 @@ import Synchronization
 /// from memory, within a budget. A read that needs more starts again on a read thread.
 ///
 /// Invariants:
-/// 1. A read is always a task of its own on the loop, so it never runs within a turn of consensus.
+/// 1. A read never runs within a turn of consensus: it is a task of its own on the loop, or runs in its request's task.
 /// 2. No read uses the engine on a loop after `close` has returned.
 final class LoopReads: Sendable {
     /// The budget of one read. It is counted in work and not in time, so it does not depend on the machine's load.
@@ -49,6 +49,12 @@ final class LoopReads: Sendable {
                 postToPool(batch, of: group)
             }
         }
+    }
+
+    /// - Parameter atOnce: serves the read before it returns, if this thread is the read's loop.
+    func post(_ waiter: ReadWaiter, of group: GroupID, atOnce: Bool) {
+        if atOnce, waiter.loop?.inEventLoop == true { return serve([waiter], of: group) }
+        post([waiter], of: group)
     }
 
     /// Waits for the tasks that are running, which never block. Later ones fail their reads.

@@ -49,9 +49,11 @@ final class ReadCoordinator: NodeComponent {
     ///   - linearizable: false reads what this node has applied, without asking anybody.
     ///   - isProbe: only asks whether this member is ready, which is no reason for it to hurry (`Replays`).
     ///   - loop: `run` may be called there instead, with a brief reader.
+    ///   - atOnce: as `RequestContext.mayCompleteAtOnce`.
+    ///   - rounds: a linearizable read uses their round of the keyspace, or begins it.
     func read(
         _ keyspace: KeyspaceID, linearizable: Bool, isProbe: Bool = false,
-        on loop: (any EventLoop)? = nil,
+        on loop: (any EventLoop)? = nil, atOnce: Bool = false, sharing rounds: SharedRounds? = nil,
         run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
     ) {
         guard !context.isStopping else { return run(.failure(.stopping)) }
@@ -60,12 +62,51 @@ final class ReadCoordinator: NodeComponent {
         if linearizable, context.conditions.isPaused(keyspace.group) {
             return run(.failure(.noLeader))
         }
-        if linearizable && !isProbe { board.requested(keyspace.group) }
         waitingReads.withLock { $0.add() }
-        let waiter = countedWaiter(on: loop, run)
-        guard linearizable else { return context.loopReads.post([waiter], of: keyspace.group) }
-        if !mailboxes.turns.post(.read(keyspace.group, waiter)) {
-            waiter.run(.failure(.overloaded))
+        let group: GroupID = keyspace.group
+        var waiter: ReadWaiter = countedWaiter(on: loop, run)
+        guard linearizable else { return context.loopReads.post(waiter, of: group, atOnce: atOnce) }
+        if let rounds {
+            let own: ReadWaiter = waiter
+            let step: SharedRounds.Step = rounds.join(group) { [self] outcome in
+                serve(own, of: group, after: outcome, atOnce: false)
+            }
+            switch step {
+            case .wait: return
+            case .ended(let outcome): return serve(own, of: group, after: outcome, atOnce: atOnce)
+            case .begin:
+                waiter.run = { result in
+                    rounds.finish(group, result.map { _ in own.asked })
+                    own.run(result)
+                }
+            }
+        }
+        if !isProbe { board.requested(group) }
+        if !mailboxes.turns.post(.read(group, waiter)) { waiter.run(.failure(.overloaded)) }
+    }
+
+    /// See `Store.beginRound`. The end of the round wakes no thread unless a read waits for it.
+    func beginRound(of keyspace: KeyspaceID, among rounds: SharedRounds) {
+        let group: GroupID = keyspace.group
+        guard !context.conditions.isPaused(group) else { return }
+        let step: SharedRounds.Step = rounds.join(group) { _ in }
+        guard case .begin = step else { return }
+        board.requested(group)
+        let asked: UInt64 = enduringNanoseconds()
+        confirm(keyspace) { result in rounds.finish(group, result.map { _ in asked }) }
+    }
+
+    /// For a read whose round another has begun.
+    private func serve(
+        _ given: ReadWaiter, of group: GroupID, after round: SharedRounds.Outcome, atOnce: Bool
+    ) {
+        switch round {
+        case .failure(let error): given.run(.failure(error))
+        case .success(let asked):
+            // The round says nothing of a replica that has taken the place of that one.
+            var waiter: ReadWaiter = given
+            waiter.asked = asked
+            context.loopReads.post(waiter, of: group, atOnce: atOnce)
         }
     }
 

@@ -107,10 +107,12 @@ package final class NodeStore: Store {
         case .linearizable:
             node.reads.read(
                 keyspace, linearizable: true, on: context.readLoop,
+                atOnce: context.mayCompleteAtOnce, sharing: context.sharedRounds,
                 run: keyValueTimer.timing(read: run, context))
         case .serializable:
             node.reads.read(
                 keyspace, linearizable: false, on: context.readLoop,
+                atOnce: context.mayCompleteAtOnce,
                 run: keyValueTimer.timing(read: run, context))
         case .reaching(let revision):
             node.reads.read(
@@ -161,6 +163,10 @@ package final class NodeStore: Store {
         node.reads.scan(
             found, of: keyspace, for: context, isWanted: { !context.isCancelled }, body,
             completion: completion)
+    }
+
+    package func beginRound(of keyspace: KeyspaceID, among rounds: SharedRounds) {
+        if !keyspace.isShard { node.reads.beginRound(of: keyspace, among: rounds) }
     }
 
     package func attemptInMemory(_ body: () -> Bool) -> Bool { node.reads.attemptInMemory(body) }
