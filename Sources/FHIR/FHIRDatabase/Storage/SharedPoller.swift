@@ -78,19 +78,24 @@ package struct BusyPace {
     /// Call it after a round that found work.
     package mutating func reset() { quickRounds = 0 }
 
+    /// The time for which the next wait ignores changes of the base.
+    package var delay: Duration { quickRounds < Self.quickRoundsMax ? .zero : Self.slowInterval }
+
+    /// - Parameter quiet: for how long a wait has lasted beyond its delay.
+    package mutating func waited(_ quiet: Duration) {
+        quickRounds = quiet > Ticker.period * 2 ? 0 : quickRounds + 1
+    }
+
     /// Waits until the base has changed, or `isReady`. A change of the leader is never delayed.
     package mutating func wait(
         for records: any RecordService, toLeave seen: RecordServiceStatus,
         or isReady: @escaping @Sendable () -> Bool
     ) async {
-        let start: ContinuousClock.Instant = .now
-        let earliest: ContinuousClock.Instant =
-            quickRounds < Self.quickRoundsMax ? start : start + Self.slowInterval
+        let earliest: ContinuousClock.Instant = ContinuousClock.now + delay
         await SharedPoller.background.wait {
             let status: RecordServiceStatus = records.status
             return isReady() || status.ledTerm != seen.ledTerm || status != seen && .now >= earliest
         }
-        let quiet: Duration = ContinuousClock.now - max(start, earliest)
-        quickRounds = quiet > Ticker.period * 2 ? 0 : quickRounds + 1
+        waited(ContinuousClock.now - earliest)
     }
 }
