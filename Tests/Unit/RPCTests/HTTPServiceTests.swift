@@ -40,10 +40,6 @@ import Testing
                     })
             } else if target == "/host" {
                 text = exchange.request.authority ?? ""
-            } else if target.hasPrefix("/fields") {
-                let request: ServerRequest = exchange.request
-                let fields: [String] = request.headers.fields.map { "\($0.name.text)=\($0.value)" }
-                text = "\([request.method, target, request.authority ?? "none"] + fields)"
             } else if target == "/echo" {
                 let body = await withCheckedContinuation { continuation in
                     let isAwaited: Bool = exchange.request.headers.contains(.expect)

@@ -14,9 +14,7 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundIn = Never
 
-    enum Input {
-        /// In place of a head, from `PlainRequestReader`.
-        case plain(ServerRequest)
+    private enum Input {
         case part(HTTPServerRequestPart)
         case malformed(HTTPParserError, requestLineBytes: Int)
     }
@@ -154,7 +152,7 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         current.map { !$0.hasEnded } ?? (context?.channel.isWritable == true)
     }
 
-    func take(_ input: Input) {
+    private func take(_ input: Input) {
         guard !isClosing else { return }
         guard queue.isEmpty, takesInput else { return queue.append(input) }
         handle(input)
@@ -175,13 +173,19 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
 
     private func handle(_ input: Input) {
         switch (input, current) {
-        case (.plain(let request), nil):
-            start(ServerExchange(request, version: .http1_1, keepsAlive: true, on: self), nil)
         case (.part(.head(let head)), nil):
-            let overflow: HTTPRefusal? =
-                isStream && port.exceedsLimits(head)
-                ? .malformed(.headerOverflow, requestLineBytes: head.uri.utf8.count) : nil
-            start(ServerExchange(head, on: self), overflow)
+            let exchange = ServerExchange(head, on: self)
+            current = exchange
+            if !hasRequest, let context {
+                ConnectionLimiter.handshakeCompleted(on: context.channel)
+            }
+            hasRequest = true
+            if isStream, port.exceedsLimits(head) {
+                let line: Int = head.uri.utf8.count
+                return refuse(exchange, .malformed(.headerOverflow, requestLineBytes: line))
+            }
+            guard let refusal else { return port.service.serve(exchange) }
+            refuse(exchange, .connectionLimit(refusal))
         case (.part(.body(let bytes)), let exchange?):
             guard !exchange.discardsBody else { return }
             exchange.body.setOrWriteImmutableBuffer(bytes)
@@ -199,20 +203,10 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
             let exchange = ServerExchange(head, on: self)
             (current, exchange.hasEnded) = (exchange, true)
             refuse(exchange, .malformed(error, requestLineBytes: requestLineBytes))
-        case (.part, _), (.plain, _):
+        case (.part, _):
             assertionFailure("the decoder has passed a request's parts out of order")
             context?.close(promise: nil)
         }
-    }
-
-    /// - Parameter overflow: the refusal of a head that is too large.
-    private func start(_ exchange: ServerExchange, _ overflow: HTTPRefusal?) {
-        current = exchange
-        if !hasRequest, let context { ConnectionLimiter.handshakeCompleted(on: context.channel) }
-        hasRequest = true
-        if let overflow { return refuse(exchange, overflow) }
-        guard let refusal else { return port.service.serve(exchange) }
-        refuse(exchange, .connectionLimit(refusal))
     }
 
     private func refuse(_ exchange: ServerExchange, _ refusal: HTTPRefusal) {

@@ -50,8 +50,7 @@ final class HTTPPort: Sendable {
         // The decoder keeps an unfinished field, and everything that follows CONNECT.
         let decoding = ByteToMessageHandler(
             decoder, maximumBufferSize: 2 * limits.maxHeaderFieldSize)
-        try channel.pipeline.syncOperations.addHandlers(
-            PlainRequestReader(for: connection, limits), connection.meter, decoding, connection)
+        try channel.pipeline.syncOperations.addHandlers(connection.meter, decoding, connection)
     }
 
     /// For an HTTP/2 request. The decoder of HTTP/1.x applies the limits itself.

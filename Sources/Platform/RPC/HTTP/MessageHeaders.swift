@@ -61,8 +61,6 @@ package struct MessageHeaders: Equatable, Sendable {
         fields.append(Field(name: name, value: Self.cleaned(value)))
     }
 
-    mutating func append(_ field: Field) { fields.append(field) }
-
     /// Repeated fields are joined by commas. Setting replaces all of them.
     package subscript(name: Name) -> String? {
         get {
@@ -116,21 +114,6 @@ package struct MessageHeaders: Equatable, Sendable {
             .drop { $0 <= 0x20 }
         while let last = bytes.last, last <= 0x20 { bytes.removeLast() }
         return String(decoding: bytes, as: UTF8.self)
-    }
-}
-
-extension MessageHeaders.Field {
-    /// nil unless the line is a name, a colon, any spaces, and a value that is not empty and needs no cleaning.
-    init?(line: UnsafeRawBufferPointer) {
-        guard let colon = line.firstIndex(of: UInt8(ascii: ":")) else { return nil }
-        var start: Int = colon + 1
-        while start < line.count, line[start] == 0x20 { start += 1 }
-        let text = String(decoding: UnsafeRawBufferPointer(rebasing: line[..<colon]), as: UTF8.self)
-        let value = String(
-            decoding: UnsafeRawBufferPointer(rebasing: line[start...]), as: UTF8.self)
-        guard let name = MessageHeaders.Name(text), !value.isEmpty, MessageHeaders.isValid(value)
-        else { return nil }
-        self.init(name: name, value: value)
     }
 }
 

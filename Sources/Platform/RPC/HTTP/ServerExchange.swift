@@ -39,18 +39,9 @@ package final class ServerExchange: @unchecked Sendable {
     var hasDisconnected: Bool = false
     var disconnected: (@Sendable () -> Void)?
 
-    init(
-        _ request: ServerRequest, version: HTTPVersion, keepsAlive: Bool,
-        on connection: HTTPConnection
-    ) {
-        (self.request, self.version, self.keepsAlive) = (request, version, keepsAlive)
+    init(_ head: HTTPRequestHead, on connection: HTTPConnection) {
+        (request, version, keepsAlive) = (ServerRequest(head), head.version, head.isKeepAlive)
         (self.connection, eventLoop) = (connection, connection.eventLoop)
-    }
-
-    convenience init(_ head: HTTPRequestHead, on connection: HTTPConnection) {
-        self.init(
-            ServerRequest(head), version: head.version, keepsAlive: head.isKeepAlive, on: connection
-        )
     }
 
     /// Reads the whole body, which is reserved in the server's memory budget until then. Call it once.
