@@ -20,7 +20,10 @@ extension Checker {
             binding.strength == "required" && !(isImplied && VitalSigns.isComponentUnits(valueSet))
         // Text alone meets an extensible binding.
         if !isRequired, node.type.code == "CodeableConcept", node.json["coding"] == nil { return }
-        switch try membership(of: node.json, in: valueSet) {
+        let found: Membership = try testing(givesError: isRequired) {
+            try membership(of: node.json, in: valueSet)
+        }
+        switch found {
         case .member: break
         case .notMember:
             report(
@@ -38,14 +41,21 @@ extension Checker {
     /// - Parameter value: a string, Coding, Quantity or CodeableConcept.
     func membership(of value: JSONValue, in valueSet: String) throws -> Membership {
         if let code = value.string {
-            return try terminology.contains(system: nil, code: code, valueSet: valueSet)
+            return try terminology.contains(
+                system: nil, code: code, valueSet: valueSet, needsRelease: needsRelease)
         }
         var result = Membership.notMember
-        for coding in value["coding"]?.array ?? [value] {
+        var codings: [JSONValue] = value["coding"]?.array ?? [value]
+        if needsRelease, codings.count > 1 {
+            // A member from another system decides without the release.
+            _ = codings.partition(by: { Canonical.isOfRelease($0["system"]?.string ?? "") })
+        }
+        for coding in codings {
             guard let system = coding["system"]?.string, let code = coding["code"]?.string
             else { continue }
             try charge()
-            let found = try terminology.contains(system: system, code: code, valueSet: valueSet)
+            let found = try terminology.contains(
+                system: system, code: code, valueSet: valueSet, needsRelease: needsRelease)
             if found == .member { return .member }
             if found != .notMember { result = found }
         }

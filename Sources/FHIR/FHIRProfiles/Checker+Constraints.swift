@@ -15,7 +15,12 @@ extension Checker {
                 constraint.json["severity"] == "warning" ? .warning : .error
             if case .success(let parsed) = constraint.expression, parsed.lacksContent(at: node) {
                 reportLackOfContent(for: rule, severity: severity, at: node)
-            } else if try holds(constraint.expression, on: node, rule: rule) == .no {
+                continue
+            }
+            let verdict: Verdict = try testing(givesError: severity == .error) {
+                try holds(constraint.expression, on: node, rule: rule)
+            }
+            if verdict == .no {
                 report(
                     .invariant, severity: severity, at: node,
                     "\(rule) is not met: \(constraint.json["human"]?.string ?? "")")

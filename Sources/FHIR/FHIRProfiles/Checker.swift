@@ -51,6 +51,8 @@ final class Checker {
     var findings = Findings()
     /// The resource does not claim the profiles that are applied.
     var isImplied = false
+    /// As in `ProfileValidator`, for the rule that is being checked.
+    var needsRelease: Bool = false
     /// The entries of each Bundle by `fullUrl`, and the contained resources of each resource.
     var referenceIndexes: [String: [String: FHIRNode]] = [:]
     /// The Questionnaires among the entries of each Bundle.
@@ -123,6 +125,14 @@ final class Checker {
     {
         findings.isIncomplete = true
         report(code, severity: .warning, at: node, message())
+    }
+
+    /// Runs a check. If it can give only a warning, it goes on without the release.
+    func testing<Value>(givesError: Bool, _ body: () throws -> Value) rethrows -> Value {
+        let outer: Bool = needsRelease
+        needsRelease = outer && givesError
+        defer { needsRelease = outer }
+        return try body()
     }
 
     /// Runs checks without reporting their issues.

@@ -14,6 +14,9 @@ package struct ProfileValidator {
     /// If false, extensions are checked only in resources that are checked against a profile.
     /// A resource without `meta.profile` then needs no definitions.
     package var checksAllExtensions = true
+    /// Whether `validate` throws if a rule that can give an error needs a release that the source cannot read.
+    /// Otherwise it warns that the code was not checked.
+    package var needsRelease: Bool = true
     /// The time for `now()` and `today()` in constraints. Without it they give a warning.
     package var now: Temporal?
     /// By type, the profiles that are requested for each resource, at any depth.
@@ -44,6 +47,7 @@ package struct ProfileValidator {
         }
         let checker = Checker(
             profiles: profiles, terminology: terminology, now: now, budget: budget)
+        checker.needsRelease = needsRelease
         do {
             try walk(root, requested: requested, with: checker)
         } catch let stop as Checker.Stop {

@@ -12,6 +12,9 @@ package protocol DefinitionSource {
     /// Returns the release of SNOMED CT and dm+d that is in use. It is called only if one is needed.
     func release() throws -> Release?
 
+    /// Throws if `release` returns nil only because the release cannot be read.
+    func requireRelease() throws
+
     /// Returns all stored ConceptMaps.
     func conceptMaps() throws -> [JSONValue]
 
@@ -21,6 +24,7 @@ package protocol DefinitionSource {
 
 extension DefinitionSource {
     package func release() throws -> Release? { nil }
+    package func requireRelease() throws {}
     package func conceptMaps() throws -> [JSONValue] { [] }
     package func codeSystems() throws -> [Canonical] { [] }
 }

@@ -80,7 +80,7 @@ struct StoredDefinitions: DefinitionSource {
     let loaded: LoadedDefinitions
     /// They count as applied, so `loaded` must not be shared.
     var pending: WriteSet?
-    /// False for validation, which warns of codes that it cannot check, so that an unavailable release stops no write.
+    /// False for validation, which calls `requireRelease` only for the rules that can refuse a write.
     var needsRelease: Bool = true
 
     func release() throws -> Release? {
@@ -90,6 +90,8 @@ struct StoredDefinitions: DefinitionSource {
             throw error
         }
     }
+
+    func requireRelease() throws { _ = try (view.terminology as? ViewRelease)?.get() }
 
     func codeSystems() throws -> [Canonical] {
         try view.asServer(.definitions) {

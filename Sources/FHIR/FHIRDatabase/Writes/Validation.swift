@@ -119,9 +119,17 @@ package struct Validation: Sendable {
         { findings[number] += issues }
         guard !profiled.isEmpty else { return findings }
         let more = try await db.withView(base: base) { view in
-            let validator = try Definitions(db).profileValidator(view)
-            return try profiled.map {
-                try validator.validate(.object(resources[$0].tree), budget: budget).issues
+            var validator: ProfileValidator = try Definitions(db).profileValidator(view)
+            return try profiled.map { (number: Int) -> Findings in
+                let resource: KeptResource = resources[number]
+                // A security label must not wait for the release.
+                let stored: JSONObject? =
+                    try resource.isEdit ? view.resource(resource.key)?.tree : nil
+                let isRelabelled: Bool =
+                    resource.editsOnlyMeta(of: stored)
+                    && stored?["meta"]?["profile"] == resource.tree["meta"]?["profile"]
+                validator.needsRelease = db.settings.validation == .strict && !isRelabelled
+                return try validator.validate(.object(resource.tree), budget: budget).issues
             }
         }
         for (number, found) in zip(profiled, more) {

@@ -55,6 +55,19 @@ final class Composition: Sendable {
     /// Its own clauses and those of its imports.
     var clauses: [Clause] { ([self] + imported).flatMap { $0.includes + $0.excludes } }
 
+    /// Whether only the release can tell if a code is a member. A list of codes decides by itself.
+    ///
+    /// - Parameter system: nil for a code of any system.
+    func dependsOnRelease(for system: String?) -> Bool {
+        if let system, !Canonical.isOfRelease(system) { return false }
+        let testsStatus: Bool = ([self] + imported).contains { $0.valueSet.excludesInactive }
+        return clauses.contains { (clause: Clause) -> Bool in
+            guard let url = clause.system?.url, Canonical.isOfRelease(url) else { return false }
+            let isOfSystem: Bool = system == nil || system == url
+            return isOfSystem && (testsStatus || clause.isOpen || !clause.rule.filters.isEmpty)
+        }
+    }
+
     /// The value sets whose stored expansions stand in for their rules.
     var substitutes: [Composition] {
         stored != nil ? [self] : imported.filter { $0.stored != nil }

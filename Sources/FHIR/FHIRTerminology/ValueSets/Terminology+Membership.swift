@@ -17,11 +17,16 @@ extension Terminology {
     ///   - valueSet: a canonical URL, with or without a version.
     ///   - allowsAbstract: abstract codes cannot be used in a resource, so by default they are
     ///     not members.
+    ///   - needsRelease: makes it an error if the result depends on a release that cannot be read.
     package func contains(
-        system: String?, code: String, valueSet: String, allowsAbstract: Bool = false
+        system: String?, code: String, valueSet: String, allowsAbstract: Bool = false,
+        needsRelease: Bool = false
     ) throws -> Membership {
         do {
             let composition: Composition = try composition(.named(Canonical(valueSet)))
+            if needsRelease, composition.dependsOnRelease(for: system) {
+                try source.requireRelease()
+            }
             var search = MemberSearch(system: system, code: code)
             let found: [Member] = try search.members(of: composition, charge: charge)
                 .filter {
