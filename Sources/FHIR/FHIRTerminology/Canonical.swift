@@ -12,10 +12,7 @@ package struct Canonical: Hashable, Sendable, CustomStringConvertible {
     }
 
     package init(_ text: String) {
-        // The ECL of an implicit value set has bars around its terms.
-        guard let bar = text.utf8.firstIndex(of: UInt8(ascii: "|")),
-            Self.implicit(text, "fhir_vs")?.form.hasPrefix("ecl/") != true
-        else {
+        guard let bar = Self.versionBar(in: text) else {
             self.init(url: text, version: nil)
             return
         }
@@ -23,6 +20,14 @@ package struct Canonical: Hashable, Sendable, CustomStringConvertible {
         self.init(
             url: String(decoding: text.utf8[..<bar], as: UTF8.self),
             version: version.isEmpty ? nil : version)
+    }
+
+    private static func versionBar(in text: String) -> String.Index? {
+        guard let first = text.utf8.firstIndex(of: UInt8(ascii: "|")) else { return nil }
+        guard implicit(text, "fhir_vs")?.form.hasPrefix("ecl/") == true else { return first }
+        // The ECL of an implicit value set has bars around its terms.
+        let last: String.Index = text.utf8.lastIndex(of: UInt8(ascii: "|")) ?? first
+        return text.utf8[last...].starts(with: "|http://snomed.info/".utf8) ? last : nil
     }
 
     init(of resource: JSONValue) {
@@ -35,8 +40,22 @@ package struct Canonical: Hashable, Sendable, CustomStringConvertible {
     /// Whether a release can hold this code system.
     package static func isOfRelease(_ url: String) -> Bool { Edition.System(rawValue: url) != nil }
 
+    /// Splits a reference to an implicit value set or map, whose version is that of its code system.
+    /// Returns nil if the version contradicts the edition in the URL.
+    func implicitParts(_ key: String) -> (system: Canonical, form: Substring)? {
+        guard let (system, form) = Self.implicit(url, key) else { return nil }
+        guard let version, !Self.version(system.version, fits: version) else {
+            return (system, form)
+        }
+        let versioned = Canonical(url: system.url, version: version)
+        guard versioned.fits(system) else { return nil }
+        return (versioned, form)
+    }
+
     /// Splits a URL such as `http://snomed.info/sct/EDITION?fhir_vs=FORM`.
-    static func implicit(_ url: String, _ key: String) -> (system: Canonical, form: Substring)? {
+    private static func implicit(_ url: String, _ key: String) -> (
+        system: Canonical, form: Substring
+    )? {
         guard let mark = url.utf8.firstIndex(of: UInt8(ascii: "?")) else { return nil }
         let (base, query): (String, Substring) = (String(url[..<mark]), url[mark...].dropFirst())
         guard query == key || query.hasPrefix(key + "=") else { return nil }

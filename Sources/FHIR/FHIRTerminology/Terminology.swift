@@ -127,7 +127,7 @@ package struct Terminology {
             let stored = try source.definition(
                 "ValueSet", url: canonical.url, version: canonical.version)
             return (stored ?? Self.coreValueSets.resource(canonical)).map(ValueSet.init)
-                ?? ValueSet(implicit: canonical.url)
+                ?? ValueSet(implicit: canonical)
         }
     }
 

@@ -57,7 +57,7 @@ extension Terminology {
             }
             var applies: Bool = false
             for map in maps where try translation.apply(map, to: coding) { applies = true }
-            if own == nil, try translation.applyImplicitMap(named?.url, to: coding) {
+            if own == nil, try translation.applyImplicitMap(named, to: coding) {
                 applies = true
             }
             if let own, !applies {

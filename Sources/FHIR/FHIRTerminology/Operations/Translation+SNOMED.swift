@@ -9,7 +9,7 @@ extension Translation {
 
     /// Applies the map with a URL of `?fhir_cm=`, or without a URL the one between the two systems.
     /// Returns false if there is no such map.
-    mutating func applyImplicitMap(_ url: String?, to coding: InputCoding) throws -> Bool {
+    mutating func applyImplicitMap(_ reference: Canonical?, to coding: InputCoding) throws -> Bool {
         let (loinc, ends): (String, [String?]) = (
             EditionVocabulary.loinc, [coding.system, targetSystem?.url]
         )
@@ -17,8 +17,8 @@ extension Translation {
             url: Self.snomed,
             version: coding.system == Self.snomed ? coding.version : targetSystem?.version)
         let form: String
-        if let url {
-            guard let (named, rest) = Canonical.implicit(url, "fhir_cm") else { return false }
+        if let reference {
+            guard let (named, rest) = reference.implicitParts("fhir_cm") else { return false }
             (system.url, system.version, form) = (
                 named.url, named.version ?? system.version, String(rest)
             )

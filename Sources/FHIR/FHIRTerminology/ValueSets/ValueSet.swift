@@ -81,8 +81,8 @@ package struct ValueSet: Sendable {
     }
 
     /// Reads a URL with `?fhir_vs` (R4 "Using SNOMED CT with FHIR", "Implicit Value Sets").
-    init?(implicit url: String) {
-        guard let (system, form) = Canonical.implicit(url, "fhir_vs") else { return nil }
+    init?(implicit reference: Canonical) {
+        guard let (system, form) = reference.implicitParts("fhir_vs") else { return nil }
         let argument: String = String(form.drop { $0 != "/" }.dropFirst())
         let filter: (String, String, String)?
         switch form.prefix(while: { $0 != "/" }) {
@@ -93,7 +93,7 @@ package struct ValueSet: Sendable {
         case "refset": filter = ("concept", "in", "^" + argument)
         default: return nil
         }
-        self.init(url: url, rules: [Self.rule(system, filter: filter)])
+        self.init(url: reference.url, rules: [Self.rule(system, filter: filter)])
     }
 
     /// Clients differ in whether they encode the ECL. Only in encoded ECL is `+` a space.
