@@ -6,10 +6,17 @@ extension Search {
     package struct Doubts {
         package var resources: [Resource] = []
         package var notices: [String] = []
+
+        package static func notice(ofFurther type: String) -> String {
+            "Further \(type) resources may have codes that cannot be judged. A narrower search lists them"
+        }
     }
 
     /// Of each type. Further ones get one notice together.
     private static let doubtsMax: Int = 20
+
+    /// Whether `doubts` can find anything.
+    package var canDoubt: Bool { criteria.contains { $0.criteria.contains(where: \.canDoubt) } }
 
     /// - Parameter hasSeenAll: the first search has run to its end.
     package func doubts(hasSeenAll: Bool) throws -> Doubts {
@@ -35,21 +42,36 @@ extension Search {
                 )
             }
             if result.hits.count > Self.doubtsMax || result.stoppedAt != nil {
-                found.notices.append(
-                    "Further \(type) resources may have codes that cannot be judged. A narrower search lists them"
-                )
+                found.notices.append(Doubts.notice(ofFurther: type))
             }
         }
         return found
     }
 
     /// It does not depend on the data.
-    package var caveatOnNestedCodes: String? {
-        let own: [CodeJudge] = (selecting ?? criteria).flatMap(\.criteria).filter(\.canDoubt)
-            .flatMap(\.judges)
-        guard view.releaseJudges > own.count(where: { $0.doubts == .release }) else { return nil }
+    package var caveatOnNestedCodes: String? { Self.caveatOnNestedCodes(in: [self]) }
+
+    /// - Parameter searches: all that one view has parsed.
+    package static func caveatOnNestedCodes(in searches: [Search]) -> String? {
+        guard let view = searches.first?.view, view.releaseJudges > 0 else { return nil }
+        var own: Int = 0
+        for search in searches {
+            let all: [Criterion] = (search.selecting ?? search.criteria).flatMap(\.criteria)
+            own += all.flatMap(\.judges).count(where: { $0.doubts == .release })
+        }
+        guard view.releaseJudges > own else { return nil }
         return
             "Within a chain, _has or a compound _filter, a code that the terminology release cannot judge is taken as outside the set, and is not listed"
+    }
+
+    /// Makes the search also match the resources that `doubts` would name.
+    package mutating func includeDoubts() {
+        for index in criteria.indices {
+            let widened: [Criterion] = criteria[index].criteria.map {
+                $0.canDoubt ? Criterion.any(of: [$0, doubtful($0)]) : $0
+            }
+            criteria[index].criteria = widened
+        }
     }
 
     private func doubtful(_ criterion: Criterion) -> Criterion {

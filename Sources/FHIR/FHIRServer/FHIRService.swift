@@ -147,6 +147,10 @@ struct FHIRService: Sendable {
             answer.warning =
                 "The answers were not checked against the Questionnaire; $validate gives the cause"
         }
+        if resource.type == "Subscription", let text = caveat(onSubscription: resource.tree) {
+            answer.findings.append(ValidationIssue(.warning, .processing, at: resource.type, text))
+            answer.warning = answer.warning.map { "\(text). \($0)" } ?? text
+        }
         // A bundle's entry shows the findings in place of the warning.
         if !answer.findings.isEmpty,
             let text = committed.warnings[resource.key] ?? committed.warning

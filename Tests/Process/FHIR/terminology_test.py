@@ -56,11 +56,24 @@ def server(loaded, request):
     return server
 
 
-def record(server, name, coded, patient="ada", **more):
+def allergy(name, coded, patient="ada", **more):
     status = {"coding": [{"system": "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical", "code": "active"}]}
-    expect(201, server.put(f"AllergyIntolerance/{name}", {
-        "resourceType": "AllergyIntolerance", "id": name, "patient": {"reference": f"Patient/{patient}"}, "clinicalStatus": status,
-        "code": {"coding": [{"system": SCT, "code": coded}]}, **more}))
+    return {"resourceType": "AllergyIntolerance", "id": name, "patient": {"reference": f"Patient/{patient}"}, "clinicalStatus": status,
+            "code": {"coding": [{"system": SCT, "code": coded}]}, **more}
+
+
+def record(server, name, coded, patient="ada", **more):
+    expect(201, server.put(f"AllergyIntolerance/{name}", allergy(name, coded, patient, **more)))
+
+
+def bind(server, strength):
+    """Stores a profile that binds an allergy's code to the penicillins, and returns the `meta` that claims it."""
+    kind, url = "AllergyIntolerance", f"urn:{strength}"
+    expect(201, server.put(f"StructureDefinition/{strength}", {
+        "resourceType": "StructureDefinition", "id": strength, "url": url, "name": "P", "status": "active", "kind": "resource", "abstract": False,
+        "type": kind, "baseDefinition": f"http://hl7.org/fhir/StructureDefinition/{kind}", "derivation": "constraint",
+        "differential": {"element": [{"id": f"{kind}.code", "path": f"{kind}.code", "binding": {"strength": strength, "valueSet": PENICILLINS}}]}}))
+    return {"profile": [url]}
 
 
 def search(server, query):
@@ -145,6 +158,46 @@ def test_an_incremental_export_is_refused_after_a_change_of_meaning(server):
     assert (kick_off(written, below), kick_off(written, f"code={t.PEANUT}")) == (410, 202)
 
 
+def test_an_export_names_the_codes_that_it_cannot_judge(server):
+    def exported(path, criterion):
+        query = quote(f"AllergyIntolerance?{criterion}", safe="")
+        started = server.get(f"{path}?_type=AllergyIntolerance&_typeFilter={query}", Prefer="respond-async")
+        assert started.status == 202, started.body
+        manifest = expect(200, server.get(started.headers["content-location"].rpartition("/")[2]))
+        output, errors = ([json.loads(line) for file in manifest[part] for line in server.get(file["url"].rpartition("/")[2]).body.splitlines()]
+                          for part in ("output", "error"))
+        assert [file["type"] for file in manifest["error"]] == ["OperationOutcome"] * bool(errors)
+        return ({each["id"] for each in output},
+                {each["issue"][0]["diagnostics"].split(",")[0].removeprefix("Check AllergyIntolerance/") for each in errors})
+
+    below = f"code:below={SCT}|{t.PENICILLIN}"
+    for path in ("$export", "Patient/$export"):
+        assert exported(path, below) == ({"amoxicillin", "retired"}, {"orphan", "new", "toms"})
+    assert exported("$export", f"_id=amoxicillin,peanut&{below}") == ({"amoxicillin"}, set())
+    assert exported("$export", f"code={t.PEANUT}") == ({"peanut"}, set())
+
+
+def test_a_subscription_tells_of_the_codes_that_it_cannot_judge(loaded, hook):
+    loaded.ok("keyspace", "create", "fhir-doubts", "--replicas", 1)
+    server = at(loaded.nodes[0], "fhir-doubts")
+    expect(201, server.put("Patient/ada", {"resourceType": "Patient", "id": "ada"}))
+
+    def subscribe(name, status, **channel):
+        response = server.put(f"Subscription/{name}", {
+            "resourceType": "Subscription", "id": name, "status": status, "reason": "test",
+            "criteria": f"AllergyIntolerance?code:below={SCT}|{t.PENICILLIN}", "channel": {"type": "rest-hook", "endpoint": hook.url, **channel}})
+        assert response.status == 201, response.body
+        return response.headers.get("warning", "")
+
+    assert "cannot judge" in subscribe("payload", "off", payload=fhir.MEDIA_TYPE)
+    assert "cannot judge" not in subscribe("empty", "requested")
+    before = len(hook.requests)
+    record(server, "new", t.NEW_PENICILLIN)
+    eventually("the empty notification", lambda: len(hook.requests) > before)
+    server.request("DELETE", "Subscription/empty")
+    hook.requests.clear()
+
+
 def test_validation_and_subscriptions_have_them_too(loaded, hook):
     loaded.ok("keyspace", "create", "fhir-other", "--replicas", 1)
     server = at(loaded.nodes[0], "fhir-other")
@@ -158,15 +211,15 @@ def test_validation_and_subscriptions_have_them_too(loaded, hook):
     wait_for_delivery(hook, "amoxicillin")
     assert hook.accepted() == ["retired", "amoxicillin"]
 
-    kind = "AllergyIntolerance"
-    expect(201, server.put("StructureDefinition/p", {
-        "resourceType": "StructureDefinition", "id": "p", "url": "urn:p", "name": "P", "status": "active", "kind": "resource", "abstract": False,
-        "type": kind, "baseDefinition": f"http://hl7.org/fhir/StructureDefinition/{kind}", "derivation": "constraint",
-        "differential": {"element": [{"id": f"{kind}.code", "path": f"{kind}.code", "binding": {"strength": "required", "valueSet": PENICILLINS}}]}}))
+    required = bind(server, "required")
     for name in ("amoxicillin", "new"):
-        record(server, f"bound-{name}", CODES[name], meta={"profile": ["urn:p"]})
+        record(server, f"bound-{name}", CODES[name], meta=required)
     with pytest.raises(AssertionError, match="422"):
-        record(server, "bound-peanut", t.PEANUT, meta={"profile": ["urn:p"]})
+        record(server, "bound-peanut", t.PEANUT, meta=required)
+
+
+def test_a_sole_member_has_all_the_replicas_that_doctor_expects(loaded):
+    assert "degraded" not in loaded.run("doctor").stdout
 
 
 def test_eps_knows_a_controlled_drug_without_its_extension(loaded):
@@ -195,6 +248,10 @@ def test_eps_takes_no_order_while_it_cannot_read_dmd(clusters, releases):
     release, = cluster.json("terminology", "import", releases[0])
     waiting, held, new, pharmacy = eps_client.new(), eps_client.new(), eps_client.new(), eps_client.pharmacy()
     eps_client.EPS(node).ok(waiting.order(), held.order(), held.release(pharmacy))
+    server = fhir.Server(node.fhir)
+    required, extensible = bind(server, "required"), bind(server, "extensible")
+    expect(201, server.put("Patient/ada", {"resourceType": "Patient", "id": "ada"}))
+    record(server, "stored", t.AMOXICILLIN, meta=required)
     cluster.ok("del", "$chunk/", "--prefix", "--keyspace", "terminology")
     cluster.stop()
     (node.data / "terminology" / release["id"]).unlink()
@@ -204,8 +261,41 @@ def test_eps_takes_no_order_while_it_cannot_read_dmd(clusters, releases):
         refused = eps.send(message)
         assert refused.status == 503 and "cannot read dm+d" in refused.text, refused.text
     eps.ok(held.dispense(pharmacy), waiting.cancel())
+    server, bound = fhir.Server(node.fhir), allergy("bound", t.PEANUT, meta=required)
+
+    def patch(path, value):
+        return server.request("PATCH", "AllergyIntolerance/stored", [{"op": "add", "path": path, "value": value}],
+                              {"Content-Type": "application/json-patch+json"})
+
+    with check("nor does it store a code that a required binding may refuse"):
+        entry = {"resource": bound, "request": {"method": "PUT", "url": "AllergyIntolerance/bound"}}
+        for refused in (server.put("AllergyIntolerance/bound", bound), patch("/code", bound["code"]),
+                        server.request("POST", "", {"resourceType": "Bundle", "type": "transaction", "entry": [entry]}),
+                        server.request("POST", "AllergyIntolerance/$validate", bound)):
+            assert "cannot be opened" in json.dumps(expect(503, refused))
+    with check("writes that need no release go on"):
+        record(server, "plain", t.PEANUT)
+        record(server, "advised", t.PEANUT, meta=extensible)
+        expect(422, server.put("AllergyIntolerance/bound", bound | {"code": {"coding": [{"system": "urn:local", "code": "1"}]}}))
+        expect(200, patch("/meta/security", [{"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}]))
     cluster.ok("terminology", "import", releases[0])
     eps.ok(new.order())
+    expect(422, server.put("AllergyIntolerance/bound", bound))
+
+
+@FULL
+def test_the_keyspace_can_be_deleted_and_created_again(clusters, releases):
+    cluster = clusters.serving(nodes=1)
+    node, = cluster.nodes
+    server = fhir.Server(node.fhir)
+    cluster.ok("terminology", "import", releases[1])
+    for release, has_new in ((releases[0], False), (releases[0], False), (releases[1], True)):
+        cluster.ok("keyspace", "delete", "terminology", "--confirm", "terminology")
+        eventually("the loss", lambda: server.get(f"CodeSystem/$lookup?system={SCT}&code={t.PEANUT}").status == 404)
+        eventually("the deletion", lambda: "terminology" not in [each["name"] for each in cluster.json("keyspace", "list")])
+        current, = cluster.json("terminology", "import", release)
+        assert knows_new_penicillin(server) == has_new
+        assert [file.name for file in (node.data / "terminology").iterdir()] == [current["id"]]
 
 
 def test_all_members_switch_together(clusters, releases):

@@ -66,7 +66,7 @@ private func include(_ property: String, _ operation: String, _ value: String) -
         let written = [
             "100003:100006=100004", "100004:100006=100003", "200001:100006=100004", "200001 |Old|",
         ]
-        #expect(try marks(matcher, written, in: spelling) == "+ - +? +")
+        #expect(try marks(matcher, written, in: spelling) == "+ -? +? +")
         #expect(try marks(matcher, ["100002"], in: "urn:other") == "-")
         #expect(matcher.systems == [snomed, dmd] && matcher.canDoubt)
     }
@@ -110,6 +110,46 @@ private func include(_ property: String, _ operation: String, _ value: String) -
         #expect(found != .member && found != .notMember)
         let request = query("url=urn:dotted&system=\(snomed)&code=\(code)")
         #expect(failure { try terminology.perform(.validateInValueSet, request) } == .notSupported)
+    }
+
+    @Test(arguments: ["urn:is-a", "urn:old", "urn:not", "urn:minus"])
+    func anExpressionThatIsNotFoundBelowARootIsDoubted(url: String) throws {
+        let expected: String = ["urn:not", "urn:minus"].contains(url) ? "+?" : "-?"
+        #expect(try marks(terminology.matcher(valueSet: url), ["100004:100006=100003"]) == expected)
+    }
+
+    @Test(arguments: ["isa/100002", "ecl/<<100002", "ecl/<< 100002 |Penicillin|"])
+    func theVersionOfAnImplicitValueSetIsThatOfItsCodeSystem(form: String) throws {
+        let loaded: String = try #require(release.edition(system: snomed)).version
+        let other: String = "\(snomed)/1/version/20200101"
+        for start in [snomed, loaded] {
+            let url: String = "\(start)?fhir_vs=\(form)"
+            let matcher: CodeMatcher = try terminology.matcher(valueSet: "\(url)|\(loaded)")
+            #expect(try marks(matcher, ["100003", "100004"]) == "+ -")
+            #expect(failure { try terminology.matcher(valueSet: "\(url)|\(other)") } == .notFound)
+        }
+    }
+
+    @Test func onlyAnOpenRuleForTheCodesSystemNeedsTheRelease() throws {
+        struct Unreadable: DefinitionSource, Error {
+            func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
+                guard url == "urn:listed" else { return nil }
+                return try valueSet(
+                    url,
+                    "'compose':{'include':[{'system':'\(snomed)','concept':[{'code':'100003'}]}]}")
+            }
+            func requireRelease() throws { throw self }
+        }
+        let unreadable = Terminology(source: Unreadable())
+        let below: String = "\(snomed)?fhir_vs=isa/100002"
+        func test(_ system: String, _ url: String, needsRelease: Bool = true) throws -> Membership {
+            try unreadable.contains(
+                system: system, code: "100003", valueSet: url, needsRelease: needsRelease)
+        }
+        #expect(throws: Unreadable.self) { try test(snomed, below) }
+        #expect(try test(snomed, below, needsRelease: false) != .member)
+        #expect(try test("urn:other", below) == .notMember)
+        #expect(try test(snomed, "urn:listed") == .member)
     }
 
     @Test func aCatalogueWithADamagedCountIsRefused() throws {

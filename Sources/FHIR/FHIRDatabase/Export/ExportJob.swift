@@ -22,7 +22,7 @@ package struct ExportJob: Sendable {
     package var time: UInt64
     /// With `_since`, the first revision that was written at or after that time.
     package var firstRevision: Revision?
-    /// The manifest's files: resource types, and `ExportSelection.deletions`.
+    /// The manifest's files: resource types, `ExportSelection.deletions` and `ExportSelection.doubts`.
     package var files: [String] = []
     /// `FHIRAccess.owner` at kick-off; nil if authentication was off.
     package var owner: String?

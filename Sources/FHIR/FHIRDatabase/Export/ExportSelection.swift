@@ -7,6 +7,8 @@ import RecordModel
 package struct ExportSelection: Sendable {
     /// The name of the file that lists deleted resources. Other files are named after their type.
     package static let deletions = "deleted"
+    /// The name of the file of `ExportDoubts`.
+    package static let doubts: String = "doubts"
 
     package let job: ExportJob
     package let parameters: ExportParameters

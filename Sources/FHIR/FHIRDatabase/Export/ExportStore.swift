@@ -57,6 +57,19 @@ struct ExportStore: Sendable {
             let changed: Set<String> = try await changedFiles(of: job, types: all, populated: types)
             job.files = Array(changed.union(job.files))
         }
+        var caveat: String?
+        if !selection.parameters.filters.isEmpty, !job.feedsViews, db.clusterLevel >= .six {
+            let doubts: (exist: Bool, caveat: String?) = try await partition.withView(
+                base: draft.base, at: draft.revision
+            ) { (view: SearchView) -> (exist: Bool, caveat: String?) in
+                let found = try ExportDoubts(selection, db, in: view)
+                return (!found.isEmpty, found.caveat)
+            }
+            caveat = doubts.caveat
+            if doubts.exist, !job.files.contains(ExportSelection.doubts) {
+                job.files.append(ExportSelection.doubts)
+            }
+        }
         job.files.sort()
         _ = try await partition.execute(
             TxnRequest(
@@ -74,9 +87,9 @@ struct ExportStore: Sendable {
             }
             return notices.isEmpty ? nil : notices.joined(separator: ". ")
         }
+        let warnings: [String] = [notice, warning, caveat].compactMap(\.self)
         return StartExportCall.Reply(
-            files: job.files,
-            warning: notice.map { $0 + (warning.map { ". " + $0 } ?? "") } ?? warning)
+            files: job.files, warning: warnings.isEmpty ? nil : warnings.joined(separator: ". "))
     }
 
     static func deletion(_ key: Bytes) -> RecordModel.Operation {

@@ -9,6 +9,10 @@ import RecordStore
 import Synchronization
 
 extension FHIRService {
+    /// The type of the lines, for each file that is not named after it.
+    private static let otherExportFiles: [String: String] = [
+        ExportSelection.deletions: "Bundle", ExportSelection.doubts: "OperationOutcome",
+    ]
     /// Most clients cannot resume a download, so it waits for a node that is briefly overloaded.
     private static let exportRetriesMax = 20
     private static let exportRetryInterval: Duration = .milliseconds(250)
@@ -30,7 +34,7 @@ extension FHIRService {
         }
         func entry(_ file: String) -> JSONValue {
             [
-                "type": .string(file == ExportSelection.deletions ? "Bundle" : file),
+                "type": .string(Self.otherExportFiles[file] ?? file),
                 "url": .string("\(call.request.base)/$export-file?_jobId=\(job.id)&_file=\(file)"),
             ]
         }
@@ -40,14 +44,14 @@ extension FHIRService {
             "requiresAccessToken": .bool(!access.grant.isUnrestricted),
         ])
         let types = job.files.filter {
-            $0 != ExportSelection.deletions && access.allowsSome(.search, of: $0)
+            Self.otherExportFiles[$0] == nil && access.allowsSome(.search, of: $0)
         }
         manifest["output"] = .array(types.map(entry))
         if job.firstRevision != nil {
             manifest["deleted"] = .array(
                 job.files.filter { $0 == ExportSelection.deletions }.map(entry))
         }
-        manifest["error"] = .array([])
+        manifest["error"] = .array(job.files.filter { $0 == ExportSelection.doubts }.map(entry))
         var answer = FHIRAnswer(status: 200, body: .object(manifest))
         answer.contentType = "application/json"
         answer.headers["Expires"] = Moment.httpDate(microseconds: expiry)
@@ -61,7 +65,7 @@ extension FHIRService {
         guard let file = call.values("_file").last?.string, job.files.contains(file) else {
             throw FHIRFailure(404, .notFound, "The export's manifest lists no such file")
         }
-        if file != ExportSelection.deletions { try access.require(.some(.search, of: file)) }
+        if Self.otherExportFiles[file] == nil { try access.require(.some(.search, of: file)) }
         let after = call.values("_after").last?.string
         var start = try Exports(db).open(file, of: job, after: after)
         // The first chunk is read now, while a failure can still be reported with its cause.

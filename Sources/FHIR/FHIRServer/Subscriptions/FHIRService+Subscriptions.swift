@@ -21,6 +21,13 @@ extension FHIRService {
         }
     }
 
+    /// For the response to the write of a Subscription.
+    func caveat(onSubscription subscription: JSONObject) -> String? {
+        do { return try RestHook(subscription, settings).caveatOnCodes } catch {
+            return nil  // Only one that is switched off can be stored with such a fault.
+        }
+    }
+
     private func checkSubscriber(to topic: SubscriptionTopic) throws {
         guard
             access.grant.isUnrestricted

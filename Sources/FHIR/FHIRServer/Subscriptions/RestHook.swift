@@ -99,7 +99,28 @@ struct RestHook: Sendable {
         } catch let error as SearchError where error.kind != .indexing {
             throw Self.failure("criteria", error.message)
         }
+        // The subscriber's own search then names them. A payload must not go beyond the criteria.
+        if isPingOnly { search.includeDoubts() }
         return search
+    }
+
+    private var isPingOnly: Bool { payload == nil && changes == nil }
+
+    /// For the client that stores the Subscription, because a notification cannot tell of a resource outside the criteria.
+    var caveatOnCodes: String? {
+        let modifiers: [String] = [":below", ":above", ":in", ":not-in"]
+        let comparisons: [Substring] = ["ss", "sb", "in", "ni"]
+        let isSilent: Bool = filters.contains { (item: QueryItem) -> Bool in
+            if item.name == "_filter" {
+                return item.value.split(separator: " ").contains { comparisons.contains($0) }
+            }
+            let isNested: Bool =
+                item.name.hasPrefix("_has:") || item.name.utf8.contains(UInt8(ascii: "."))
+            return (isNested || !isPingOnly) && modifiers.contains { item.name.hasSuffix($0) }
+        }
+        return isSilent
+            ? "A code that the terminology cannot judge counts as outside a set, and no notification tells of it. Search with the criteria regularly"
+            : nil
     }
 
     /// The notification that only tells the subscriber to search; nil if the channel has a payload.

@@ -88,6 +88,12 @@ package struct CodeMatcher: Sendable {
             if member.isInactive, isTwin, !editions.isEmpty {
                 return try verdict(ofRetired: member.normalCode, charge)
             }
+            // Structure can prove a subsumption but not its absence, on which a member under an exclusion rests too.
+            if case .expression = member.term {
+                return .doubtful(
+                    isMember: meetsRules,
+                    reason: "it is an expression, which only a classifier can place")
+            }
             if member.term != nil { return meetsRules ? .member : .notMember }
             lacking = lacking ?? lexicon.about.canonical
         }

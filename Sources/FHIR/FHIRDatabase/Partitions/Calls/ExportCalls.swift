@@ -124,6 +124,9 @@ struct ExportChunkCall: PartitionCall {
                     reply.lines = increment.lines(of: changes, in: file, note: note)
                     reply.place = increment.encodedPosition
                     reply.checkpoint = reply.place.map { job.checkpoint(at: $0, in: file) }
+                } else if file == ExportSelection.doubts {
+                    let selection = try ExportSelection(job, db, in: view)
+                    reply.lines = try ExportDoubts(selection, db, in: view).lines(note: note)
                 } else {
                     var cursor: ExportCursor = try self.cursor ?? resumed(job, db, in: view)
                     reply.lines = try cursor.read(
@@ -136,6 +139,7 @@ struct ExportChunkCall: PartitionCall {
                 (reply.keys, reply.patients, reply.omission) = (keys, found.ids, found.omission)
                 return (reply, subjects)
             }
+        guard file != ExportSelection.doubts else { return read }
         var reply: Reply = read
         reply.lines = await db.tagging(lines: read.lines, of: patients)
         return reply
@@ -145,7 +149,9 @@ struct ExportChunkCall: PartitionCall {
     private func resumedIncrement(_ job: ExportJob, in partition: Partition) throws
         -> ExportIncrement?
     {
-        guard job.readsChanges, increment == nil else { return increment }
+        guard job.readsChanges, increment == nil, file != ExportSelection.doubts else {
+            return increment
+        }
         var types: [String] = [file]
         if file == ExportSelection.deletions {
             let (db, items) = (partition.db, job.items)
