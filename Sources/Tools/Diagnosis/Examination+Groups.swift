@@ -68,12 +68,21 @@ extension Examination {
                 ("waits for a zone", "wait for a zone"),
                 action: "Start the missing members, or run `spinectl zones override`.")
             let degraded = same.filter {
-                $0.group.isAvailable && $0.group.safety.healthyCount < $0.replicasWanted
+                $0.group.isAvailable && $0.group.safety.healthyCount < replicasExpected(of: $0)
             }
             report(
                 .warning, degraded, ("is degraded", "are degraded"),
                 action: Self.action(forDegraded: degraded))
         }
+    }
+
+    /// The product creates some keyspaces with three replicas in a cluster of any size, so that they grow with it. Like
+    /// the built-in ones, they lack nothing while they are on every member.
+    private func replicasExpected(of keyspace: KeyspaceFacts) -> Int {
+        let name: String = keyspace.group.name
+        guard name == "terminology" || name.hasPrefix("audit_"), facts.memberListFailure == nil
+        else { return keyspace.replicasWanted }
+        return min(keyspace.replicasWanted, max(facts.members.count, keyspace.group.voters.count))
     }
 
     /// - Parameter keyspaces: they have the same unhealthy voters.
