@@ -50,11 +50,13 @@ struct ClientListeners {
         recovery.isEncrypted = { follower.used.isEncrypted || follower.forBackup.isEncrypted }
         // Its callers are members, each of which has its own limit.
         let exports = RecoveryService(store: direct, streamsMax: .max, logger: logger)
-        let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger)
+        let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger) {
+            node.restoreProgress(of: .default)
+        }
         let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
         let keeper = DocumentKeeper(archive: archive, schedule: documents, logger: logger)
         node.addMetrics { scheduler.metrics() + auditArchiver.metrics() + keeper.metrics() }
-        node.addMetrics { scheduler.standbyMetrics(node.restoreProgress(of: .default)) }
+        node.addMetrics { scheduler.standbyMetrics() }
         node.addMetrics { access.baseMetrics(created: node.createdKeyspaces) }
         let balancing = BalancingService(store: direct, usage: node.usage) {
             node.forwarding.client(of: $0, isLasting: false)

@@ -159,32 +159,23 @@ extension RecoveryService {
     }
 }
 
-extension Store {
-    /// nil unless the cluster is a standby. It is also nil on a member without keyspace `default`.
+extension BackupScheduler {
+    /// nil unless this member's replica of keyspace `default` is a standby's. It needs no read, so it is also known while
+    /// that replica refuses reads.
     var standbyPosition: Spine_V1_StandbyPosition? {
-        get async throws {
-            guard location(of: .default) == .here else { return nil }
-            var context: RequestContext = RequestContext.system.with(.default)
-            context.readsWhileClosed = true
-            let progress: RestoreProgress = try await reading(.probe(linearizable: false), context)
-            { $0.restoreProgress }
-            guard progress.isStandby else { return nil }
+        guard let progress = restoreProgress(), progress.isStandby else { return nil }
+        do {
             return try Spine_V1_StandbyCursor(serializedBytes: progress.cursor).position
+        } catch {
+            var damaged = Spine_V1_StandbyPosition()
+            damaged.failure = "the stored position is damaged: \(error)"
+            return damaged
         }
     }
-}
 
-extension BackupScheduler {
     /// In Prometheus's text format. The lag grows by this member's clock, so it needs neither a follower nor a primary.
-    ///
-    /// - Parameter progress: of keyspace `default`.
-    package func standbyMetrics(_ progress: RestoreProgress?) -> String {
-        var position: Spine_V1_StandbyPosition?
-        if let progress, progress.isStandby {
-            position =
-                (try? Spine_V1_StandbyCursor(serializedBytes: progress.cursor))?.position
-                ?? .with { $0.failure = "damaged" }
-        }
+    package func standbyMetrics() -> String {
+        let position: Spine_V1_StandbyPosition? = standbyPosition
         func age(_ microseconds: UInt64) -> Double? {
             microseconds == 0
                 ? nil : max(0, store.now.seconds(since: UTCTime(microseconds: microseconds)))

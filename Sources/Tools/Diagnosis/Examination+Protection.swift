@@ -225,6 +225,8 @@ extension Examination {
             return cannotCheck("the backup status is unavailable: \(facts.backup.reason ?? "")")
         }
         if let standby = backup.standby { return check(standby) }
+        // The member that gave the status may have no replica with the position.
+        if !backup.isEnabled, let standby = backupFromMetrics?.standby { return check(standby) }
         if backup.awaitsRelease {
             return report(
                 .critical, nil, "archiving and FHIR Subscriptions are paused after a restore",

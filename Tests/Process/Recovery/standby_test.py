@@ -6,14 +6,18 @@ The model of a promoted standby is its primary, or a restore of the same moment.
 import csv
 import json
 import shutil
+import struct
 import threading
+import time
 from contextlib import closing
 
 import grpc
 import pytest
+from Compatibility.stored_data_test import set_clock
 from Harness.calls import eventually, failure, http
 from Harness.checks import check
 from Harness.cluster import PARTITIONED
+from Harness.faults import overwrite
 from Keyspaces.fhir_bases_test import at, expect
 from Keyspaces.fhir_rules_test import numbered
 from lib import etcd, processes
@@ -350,6 +354,21 @@ def test_a_former_primary_rejoins_and_lists_its_lost_writes(site):
     new.kill()
     back.promote()
     assert state(old) == expected and list(expected["fhir"]) == ["new"]
+
+
+@FULL
+def test_a_manifest_from_the_future_is_not_applied(site):
+    primary, clock = site.clusters.new(nodes=1), site.path("clock")
+    shifted = set_clock(clock, int(time.time()))
+    primary.wrap = lambda node: shifted
+    primary.serve()
+    pair = Pair(site, primary)
+    pair.follow()
+    overwrite(clock / "shift", struct.pack("q", 3_600_000))
+    primary.ok("put", "a", "1")
+    eventually("the refusal", lambda: "in the future" in pair.standby.run(*pair.following, "--once").stderr)
+    position = pair.position()
+    assert "in the future" in position["failure"] and max(position["appliedThrough"], position["copiedThrough"]) < now()
 
 
 @FULL

@@ -321,6 +321,29 @@ import Testing
                 == (severity.map { ["\($0) keyspaces - keyspaces"] } ?? []))
     }
 
+    @Test(
+        arguments: [
+            ("terminology", ["a"], false), ("audit_1", ["a"], false), ("people", ["a"], true),
+            ("terminology", ["a", "b", "c"], true),
+        ] as [(String, [String], Bool)])
+    func aKeyspaceOfTheProductLacksNothingOnASoleMember(
+        name: String, zones: [String], isDegraded: Bool
+    ) throws {
+        var facts = try cluster(zones: zones)
+        facts.keyspaces = .success([KeyspaceFacts(group(name, "a"), replicasWanted: 3)])
+        #expect(found(facts).contains("warning keyspaces - keyspaces") == isDegraded)
+    }
+
+    @Test func aStandbysLagComesFromTheMetricsIfTheStatusLacksIt() throws {
+        var facts = try cluster()
+        facts.backup = .success(BackupFacts())
+        let lagging: [String: Double?] = [
+            "spine_backup_enabled": 0, "spine_standby": 1, "spine_standby_lag_seconds": 86_400,
+        ]
+        facts.members[1].metrics = .success(try metrics(lagging))
+        #expect(found(facts).contains { $0.hasPrefix("critical") && $0.hasSuffix("standby") })
+    }
+
     /// On n1, n2 and so on, each in the zone of one letter.
     private func group(
         _ name: String, _ zones: String, down: Range<Int> = 0..<0,

@@ -15,6 +15,8 @@ package final class StandbyFollower {
     private static let othersInterval: Duration = .seconds(60)
     /// Of the manifests that are read at once.
     private static let windows: ClosedRange<UInt64> = 4...1_024
+    /// A manifest that is further ahead of this machine's clock waits, because its time would hide the lag.
+    private static let aheadSecondsMax: Int64 = 60
 
     package var delaySeconds: Int64 = 0
     package var lockMode: ObjectLock.Mode?
@@ -115,7 +117,23 @@ package final class StandbyFollower {
     private func due(_ entries: [Chain.Entry], applied: UInt64) -> [Chain.Entry] {
         let limit: UTCTime = UTCTime.now.adding(seconds: -delaySeconds)
         return Array(
-            entries.prefix { delaySeconds == 0 || $0.created <= limit || $0.sequence <= applied })
+            entries.prefix { (entry: Chain.Entry) -> Bool in
+                if entry.sequence <= applied { return true }
+                if Self.isAhead(max(entry.created, entry.covered)) { return false }
+                return delaySeconds == 0 || entry.created <= limit
+            })
+    }
+
+    private static func isAhead(_ time: UTCTime) -> Bool {
+        time > UTCTime.now.adding(seconds: aheadSecondsMax)
+    }
+
+    private static func requireNotAhead(_ time: UTCTime, of sequence: UInt64) throws {
+        guard isAhead(time) else { return }
+        throw BackupProblem(
+            .refused,
+            "manifest \(sequence) is dated \(time), which is in the future, so it is not applied yet; check the clocks of the primary and of this machine"
+        )
     }
 
     private func apply(to standby: Standby) async throws {
@@ -125,7 +143,9 @@ package final class StandbyFollower {
         for listed in try await StoredManifest.list(
             from: max(newest, fetched), through: .max, in: store)
         { newest = listed.sequence }
-        if newest > fetched, let stored = try await StoredManifest.find(newest, in: store) {
+        if newest > fetched, let stored = try await StoredManifest.find(newest, in: store),
+            !Self.isAhead(stored.manifest.complete)
+        {
             standby.position.fetchedUs = max(
                 standby.position.fetchedUs, stored.manifest.complete.microseconds)
             fetched = newest
@@ -145,6 +165,9 @@ package final class StandbyFollower {
             }
             let entries: [Chain.Entry] = due(tail.entries, applied: applied)
             try await apply(entries, in: tail, to: standby)
+            for entry in tail.entries.dropFirst(entries.count) {
+                try Self.requireNotAhead(max(entry.created, entry.covered), of: entry.sequence)
+            }
             guard entries.count == tail.entries.count, applied + window < newest else { return }
             // Behind a gap in the sequence numbers, the window has no new manifest.
             window =
@@ -222,6 +245,7 @@ package final class StandbyFollower {
             $0.sequence <= reached && span.start <= $0.covered
         }
         let plan: RestorePlan = try await plan(for: (segment ?? span.point).sequence, in: chain)
+        try Self.requireNotAhead(plan.time, of: (segment ?? span.point).sequence)
         if standby.isClosed, !acceptsAnySource { try standby.requireSource(plan.point.cluster) }
         // An interrupted start may have loaded groups from before the new position.
         for (name, group) in standby.groups

@@ -40,8 +40,7 @@ extension BackupScheduler {
     /// The points come from the history of the progress record, and the rest is read in the background.
     package func overview(_ context: RequestContext) async throws -> BackupOverview {
         var (records, status) = try await status(.linearizable, context)
-        // `alarm list` needs the status while keyspace `default` is damaged or lost, and reports that itself.
-        if let position = try? await store.standbyPosition { status.standby = position }
+        if let position = standbyPosition { status.standby = position }
         guard let repository = records.settings?.repository, let signers = records.key?.signers
         else {
             return BackupOverview(status: status, points: [])

@@ -29,6 +29,8 @@ package final class BackupScheduler: Sendable {
 
     let store: any Store
     let archive: ArchiveClient
+    /// That of this member's replica of keyspace `default`; nil if it has none.
+    let restoreProgress: @Sendable () -> RestoreProgress?
     /// When a member last asked this one for segments.
     let wokenAt = Mutex(ContinuousClock.now)
     let settleAskedAt = Mutex(ContinuousClock.now)
@@ -38,8 +40,12 @@ package final class BackupScheduler: Sendable {
     let logger: Logger
     private let state = Mutex(State())
 
-    package init(store: any Store, archive: ArchiveClient, logger: Logger) {
+    package init(
+        store: any Store, archive: ArchiveClient, logger: Logger,
+        restoreProgress: @escaping @Sendable () -> RestoreProgress?
+    ) {
         self.archive = archive
+        self.restoreProgress = restoreProgress
         uploader = GroupUploader(store: store)
         self.store = store
         self.logger = logger

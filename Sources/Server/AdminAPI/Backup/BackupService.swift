@@ -102,8 +102,7 @@ package struct BackupService: StoreService {
     private func status(_ context: RequestContext) async throws -> Spine_V1_BackupStatus {
         var (_, status) = try await scheduler.status(.linearizable, context)
         status.awaitsRelease = await !store.isReleased(.fhir, context)
-        // `alarm list` needs the status while keyspace `default` is damaged or lost, and reports that itself.
-        if let position = try? await scheduler.store.standbyPosition { status.standby = position }
+        if let position = scheduler.standbyPosition { status.standby = position }
         if let summary = try await documents.summary() { status.documents = summary }
         return status
     }
