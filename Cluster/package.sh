@@ -111,8 +111,7 @@ add_documentation() {
     local program share="$tree/usr/share"
     mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
     for program in "${PROGRAMS[@]}"; do
-        "$tree/usr/bin/$program" --experimental-dump-help |
-            "$PYTHON" "$FILES/manual_pages.py" --version "$version" --output "$share/man/man1"
+        "$PYTHON" "$FILES/manual_pages.py" "$tree/usr/bin/$program" --version "$version" --output "$share/man/man1"
         "$tree/usr/bin/$program" --generate-completion-script bash | sed '1{/^#!/d}' \
             >"$share/bash-completion/completions/$program"
         "$tree/usr/bin/$program" --generate-completion-script zsh >"$share/zsh/vendor-completions/_$program"

@@ -1,4 +1,4 @@
-"""Writes manual pages from the JSON that `PROGRAM --experimental-dump-help` prints on standard input.
+"""Writes manual pages from the JSON that `PROGRAM --experimental-dump-help` prints.
 
 A program gets one page, and so does each of its commands, such as spinectl-member(1).
 """
@@ -6,7 +6,8 @@ A program gets one page, and so does each of its commands, such as spinectl-memb
 import argparse
 import json
 import os
-import sys
+import re
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -90,6 +91,15 @@ def descendants(command: Info) -> Iterator[Info]:
         yield from descendants(child)
 
 
+def drop_unused_options(program: Path, command: Info) -> None:
+    """The dump has every option that a command accepts, and --help only those that apply to it."""
+    text = subprocess.check_output([program, *words(command)[1:], "--help"], encoding="utf-8")
+    labels = " ".join(re.findall(r"(?m)^  (-[\w-]+(?:(?:,? |/)-[\w-]+)*)", text))
+    named = set(re.findall(r"-[\w-]+", labels))
+    command["arguments"] = [argument for argument in shown(command, "arguments")
+                            if argument["kind"] == "positional" or named.intersection(map(spelled, argument["names"]))]
+
+
 def page(command: Info, version: str) -> Iterator[str]:
     name = "-".join(words(command))
     day = time.strftime("%Y-%m-%d", time.gmtime(int(os.environ.get("SOURCE_DATE_EPOCH", time.time()))))
@@ -121,11 +131,15 @@ def page(command: Info, version: str) -> Iterator[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path)
     parser.add_argument("--version", required=True)
     parser.add_argument("--output", type=Path, required=True)
     options = parser.parse_args()
-    program = json.load(sys.stdin)["command"]
+    program = json.loads(subprocess.check_output([options.program, "--experimental-dump-help"]))["command"]
     program["subcommands"] = [child for child in shown(program, "subcommands") if child["commandName"] != "help"]
+    for command in descendants(program):
+        if not shown(command, "subcommands"):
+            drop_unused_options(options.program, command)
     for command in [program, *program["subcommands"]]:
         path = options.output / f"{'-'.join(words(command))}.1"
         path.write_text("\n".join(page(command, options.version)) + "\n")

@@ -84,7 +84,9 @@ struct Spinectl: AsyncParsableCommand {
             if !text.isEmpty { print(text) }
         } catch {
             _ = StandardStreams.finish()
-            parser.exit(withError: error)
+            let text: String = VerbHelp.arranged(error: parser.fullMessage(for: error))
+            if !text.isEmpty { StandardStreams.writeError(text + "\n") }
+            parser.exit(withError: parser.exitCode(for: error))
         }
         parser.exit(withError: StandardStreams.finish())
     }

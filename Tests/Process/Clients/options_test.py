@@ -107,6 +107,12 @@ def test_unused_keyspace_is_refused(spinectl, verbs, port):
     assert not wrong, "\n".join(f"{words}: {said}" for words, said in wrong)
 
 
+def test_the_usage_after_an_error_is_that_of_the_help(spinectl):
+    usage, = (line.removeprefix("USAGE: ") for line in spinectl.ok("member", "list", "--help").stdout.splitlines() if "USAGE: " in line)
+    refused = spinectl.run("member", "list", "--unknown")
+    assert refused.returncode == 64 and f"Usage: {usage}\n" in refused.stderr and "--keyspace" not in refused.stderr
+
+
 def test_help_shows_only_the_options_that_apply(spinectl, verbs):
     """A verb's help has --keyspace only if it is used, and refers to one description of the connection options."""
     def misleading(verb):

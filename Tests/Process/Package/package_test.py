@@ -106,6 +106,7 @@ def test_manual_pages_are_complete(tree):
     flags = re.findall(r"(?m)^  (--[a-z-]+)", run(tree / "usr/bin/spined", "--help"))
     assert len(flags) > 50 and not [flag for flag in flags if flag not in pages["spined.1.gz"]]
     assert "--peer-urls" in pages["spinectl-member.1.gz"] and "spinectl-member(1)" in pages["spinectl.1.gz"]
+    assert "--keyspace" in pages["spinectl-put.1.gz"] and "--keyspace" not in pages["spinectl-member.1.gz"]
 
 
 def test_shells_accept_the_completions(tree, folder):

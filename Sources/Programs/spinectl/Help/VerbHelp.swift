@@ -47,6 +47,25 @@ enum VerbHelp {
             + "\nCONNECTION OPTIONS (see `spinectl help connection`):\n  \(shared.joined(separator: " "))\n"
     }
 
+    /// Gives the message of an error the usage line of its verb's help.
+    static func arranged(error message: String) -> String {
+        let lines: [Substring] = message.split(separator: "\n", omittingEmptySubsequences: false)
+        return lines.map { (line: Substring) -> String in
+            let words: [String] = line.split(separator: " ").map { String($0) }
+            guard line.hasPrefix("Usage: spinectl "), words.contains(where: { $0.hasPrefix("[--") })
+            else { return String(line) }
+            let verb: [String] = Array(words.dropFirst(2).prefix { $0.first?.isLetter == true })
+            let command: any ParsableCommand.Type = Spinectl.command(namedBy: verb)
+            let plain: String = Spinectl.helpMessage(
+                for: command, includeHidden: false, columns: nil)
+            let help: [Substring] = arranged(plain, of: command).split(separator: "\n")
+            guard let usage = help.first(where: { $0.hasPrefix("USAGE: ") }) else {
+                return String(line)
+            }
+            return "Usage: \(usage.dropFirst("USAGE: ".count))"
+        }.joined(separator: "\n")
+    }
+
     /// Returns the lines of a help without these options. In the usage line, each has the form `[--name <value>]`.
     private static func removing(_ options: [String], from help: String) -> [String] {
         let labels: [String] = options.map { "  \($0) " }
