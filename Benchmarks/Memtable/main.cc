@@ -91,7 +91,7 @@ int main(int count, char **arguments) {
     options.create_if_missing = true;
     options.write_buffer_size = size_t(1) << 30;
     if (kind == "own") {
-        options.memtable_factory = make_memtable_factory();
+        options.memtable_factory = make_memtable_factory(options);
         options.allow_concurrent_memtable_write = false;
     }
     const std::string path =

@@ -1,7 +1,7 @@
 import RocksDBShim
 
 extension RocksDBEngine {
-    /// The block cache and write stalls. Counters start when the engine is opened.
+    /// The block cache, write stalls and the work done. Counters start when the engine is opened.
     package struct Statistics: Sendable {
         /// By kind of block. Compactions and scans count too.
         package var cacheLookups: [(kind: String, hits: UInt64, misses: UInt64)]
@@ -13,6 +13,16 @@ extension RocksDBEngine {
         package var isWriteStalled: Bool
         package var writeStallMicroseconds: UInt64
         package var pendingCompactionBytes: UInt64
+        /// Point lookups that reached RocksDB, because the lookup cache did not have them.
+        package var lookups: UInt64
+        package var seeks: UInt64
+        /// Puts and deletions in committed batches.
+        package var writtenRows: UInt64
+        package var writtenBytes: UInt64
+        /// Bytes of the tables that flushes have written, after compression.
+        package var flushedBytes: UInt64
+        /// The same for compactions.
+        package var compactedBytes: UInt64
     }
 
     /// The number of table files in each level, from level 0 to the last.
@@ -39,6 +49,10 @@ extension RocksDBEngine {
             isWriteStalled: property("is-write-stopped") > 0
                 || property("actual-delayed-write-rate") > 0,
             writeStallMicroseconds: ticker("stall.micros"),
-            pendingCompactionBytes: property("estimate-pending-compaction-bytes"))
+            pendingCompactionBytes: property("estimate-pending-compaction-bytes"),
+            lookups: ticker("number.keys.read"), seeks: ticker("number.db.seek"),
+            writtenRows: ticker("number.keys.written"), writtenBytes: ticker("bytes.written"),
+            flushedBytes: ticker("flush.write.bytes"),
+            compactedBytes: ticker("compact.write.bytes"))
     }
 }

@@ -4,6 +4,7 @@
 #include "file_encryption.h"
 #include "file_room.h"
 #include "level0_limits.h"
+#include "lookup_cache.h"
 #include "rocksdb_shim.h"
 #include "table_cuts.h"
 #include "view_masks.h"
@@ -94,6 +95,7 @@ struct rocksdb_shim_db {
     std::atomic<bool> is_compaction_cancelled{false};
     /// Threads take these in turn, so that they seldom share a lock.
     std::array<Readers, 64> readers;
+    std::shared_ptr<LookupCache> lookups;
 
     /// Returns when all memtables are durable.
     rocksdb::Status flush() {

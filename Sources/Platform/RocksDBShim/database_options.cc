@@ -3,9 +3,9 @@
 #include "dense_deletions.h"
 #include "memtable.h"
 #include "table_layout.h"
+#include "tickers.h"
 
 #include <rocksdb/listener.h>
-#include <rocksdb/statistics.h>
 #include <rocksdb/version.h>
 #include <rocksdb/write_buffer_manager.h>
 
@@ -24,19 +24,17 @@ class UncountedJobs final : public rocksdb::EventListener {
 
 size_t rocksdb_shim_manifest_bytes_max(void) { return 4 << 20; }
 
-rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
+rocksdb::Options make_options(const rocksdb_shim_settings &settings, std::shared_ptr<LookupCache> lookups) {
     const auto cache = make_block_cache(settings.cache_bytes);
     rocksdb::Options options;
     options.table_factory = make_table_factory(settings, cache);
-    options.statistics = rocksdb::CreateDBStatistics();
-    options.statistics->set_stats_level(rocksdb::StatsLevel::kExceptHistogramOrTimers);
+    options.statistics = std::make_shared<Tickers>();
     options.create_if_missing = settings.create_if_missing;
     options.paranoid_checks = true;
     options.verify_sst_unique_id_in_manifest = true;
     options.listeners.push_back(std::make_shared<UncountedJobs>());
     options.max_bgerror_resume_count = 0;
 
-    options.memtable_factory = make_memtable_factory();
     options.allow_concurrent_memtable_write = false;
     // One writer inserts the batches of all that wait, which takes too long to spin for.
     options.enable_write_thread_adaptive_yield = false;
@@ -44,6 +42,7 @@ rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
     options.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(0, cache);
     options.use_direct_reads = settings.direct_reads;
     options.write_buffer_size = settings.memtable_bytes;
+    options.memtable_factory = make_memtable_factory(options, std::move(lookups));
     options.max_write_buffer_number = settings.memtable_count;
     options.level0_file_num_compaction_trigger = settings.level0_compaction_trigger;
     // Writes are slowed and stopped by a backlog of level 0 a fixed distance above the trigger. That is 16 files

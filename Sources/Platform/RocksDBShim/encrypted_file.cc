@@ -1,5 +1,7 @@
 #include "encrypted_file.h"
 
+#include "page_cache_files.h"
+
 #include <rocksdb/env.h>
 
 #include <algorithm>
@@ -114,7 +116,7 @@ IOStatus FileSink::append(const Slice &data) {
 
 void EncryptedReader::reopen(const rocksdb_shim_keys &keys, const std::string &path) {
     auto next = std::make_shared<FileSource>();
-    if (!next->open(*FileSystem::Default(), keys, path, options_).ok()) return;
+    if (!next->open(*page_cache_file_system(), keys, path, options_).ok()) return;
     next->file->Hint(pattern_);
     std::atomic_store(&source_, std::shared_ptr<const FileSource>(std::move(next)));
 }

@@ -35,7 +35,8 @@ class GuardedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
     IOStatus Read(
         uint64_t offset, size_t count, const rocksdb::IOOptions &options, rocksdb::Slice *result,
         char *scratch, IODebugContext *debug) const override {
-        if (MemoryOnly::is_active()) {
+        // Any other file reads from the page cache only (page_cache_files.h).
+        if (MemoryOnly::is_active() && use_direct_io()) {
             *result = rocksdb::Slice();
             return refuse_access();
         }

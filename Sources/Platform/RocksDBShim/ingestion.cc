@@ -207,6 +207,7 @@ Status Ingestion::flush_and_ingest() {
     options.failed_move_fall_back_to_copy = false;
     options.write_global_seqno = false;
     options.snapshot_consistency = !masks;
+    const LookupCache::RangeChange change(*db_.lookups);
     if (masks) db_.masks.begin(db_.db->GetLatestSequenceNumber(), masked);
     status = db_.db->IngestExternalFile(paths, options);
     if (masks) db_.masks.end();

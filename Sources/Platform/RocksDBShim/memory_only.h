@@ -6,9 +6,9 @@
 #include <cstddef>
 #include <cstdint>
 
-/// The calling thread's attempt to read from memtables and cached blocks only, within a budget.
+/// The calling thread's attempt to read from memtables, cached blocks and the page cache only, within a budget.
 ///
-/// The file system refuses the thread's reads, because RocksDB 7.8's own `kBlockCacheTier` can hide a miss. For a
+/// The file system refuses the thread's other reads, because RocksDB 7.8's own `kBlockCacheTier` can hide a miss. For a
 /// table that is not open, `TableCache::Get` reports success without a value, and `MergingIterator` can lose the
 /// error without any call that `ScanGuard` observes.
 ///
@@ -39,6 +39,11 @@ class MemoryOnly {
         return !state.is_given_up;
     }
 
+    /// As `charge`, for a read from the page cache, whose block must then be decrypted and decompressed.
+    static bool charge_file_read(size_t bytes) {
+        return bytes <= file_read_bytes_max && charge(file_read_operations, 0);
+    }
+
     /// Only during an attempt. Returns the status for the operation that cannot be done.
     static rocksdb::IOStatus give_up() {
         state_.is_given_up = true;
@@ -46,6 +51,9 @@ class MemoryOnly {
     }
 
    private:
+    static constexpr int64_t file_read_operations = 16;
+    static constexpr size_t file_read_bytes_max = 64 << 10;
+
     struct State {
         bool is_active, is_given_up;
         int64_t operations, bytes;

@@ -1,5 +1,6 @@
 #include "memtable.h"
 
+#include "memtable_memory.h"
 #include "memtable_node.h"
 
 #include <cstdint>
@@ -24,6 +25,13 @@ char *allocate_in_arena(Arena *arena, size_t bytes, size_t huge_page_bytes, Logg
 
 namespace {
 
+/// What all memtables of a database share.
+struct Setup {
+    size_t bytes;
+    std::shared_ptr<rocksdb::WriteBufferManager> manager;
+    std::shared_ptr<LookupCache> lookups;
+};
+
 /// The rows of a memtable: a ring of links in the order of their keys, and a tree to find places in it.
 ///
 /// The ring alone says what is there. The writer completes a row before it links it, and links it both
@@ -35,7 +43,12 @@ namespace {
 /// nothing is freed before the memtable is.
 class Memtable final : public MemTableRep {
    public:
-    explicit Memtable(Allocator *allocator) : MemTableRep(allocator), root_(make_node(0, nullptr)) {}
+    Memtable(Allocator *allocator, const Setup &setup)
+        : MemTableRep(allocator),
+          lookups_(setup.lookups),
+          region_(setup.bytes, setup.manager),
+          filter_(region_, setup.bytes / bytes_per_filter_word),
+          root_(make_node(0, nullptr)) {}
 
     /// Two rows that follow each other, or the ring's end in place of one.
     struct Gap {
@@ -53,6 +66,9 @@ class Memtable final : public MemTableRep {
     }
 
     const Link *end() const { return &end_; }
+
+    /// False only if no row has the user key.
+    bool may_contain(const Key &key) const { return filter_.may_contain(hash_key(key.user_key())); }
 
     KeyHandle Allocate(size_t bytes, char **row) override {
         Link *link = new (allocate(sizeof(Link) + bytes)) Link;
@@ -72,14 +88,16 @@ class Memtable final : public MemTableRep {
     void Get(
         const LookupKey &key, void *context, bool (*take)(void *context, const char *row)) override;
 
-    /// All memory comes from the allocator, which counts it.
-    size_t ApproximateMemoryUsage() override { return 0; }
+    /// RocksDB adds the memory that came from its allocator.
+    size_t ApproximateMemoryUsage() override { return region_.used() - filter_.bytes(); }
 
     Iterator *GetIterator(Arena *arena) override;
 
    private:
     /// Nodes are at least half full, but for one beside each full one.
     static constexpr uint32_t levels_max = 24;
+    /// The smallest rows take about 100 bytes, and then have six bits each.
+    static constexpr size_t bytes_per_filter_word = 1024;
 
     /// A node on the way to a key.
     struct Step {
@@ -90,7 +108,9 @@ class Memtable final : public MemTableRep {
     char *allocate(size_t bytes) {
         constexpr size_t unit = alignof(Link);
         bytes = (bytes + unit - 1) / unit * unit;
-        char *memory;
+        char *memory = region_.allocate(bytes);
+        if (memory) return memory;
+        // A batch never spans two memtables, so the last one can exceed the region.
         MemTableRep::Allocate(bytes, &memory);
         // Whole units stay aligned, but RocksDB does not promise it.
         const size_t excess = reinterpret_cast<uintptr_t>(memory) % unit;
@@ -153,6 +173,9 @@ class Memtable final : public MemTableRep {
     void search(const Key &key, Step *path) const;
     void add(const Step *step, void *entry);
 
+    const std::shared_ptr<LookupCache> lookups_;
+    memtable::Region region_;
+    memtable::KeyFilter filter_;
     Link end_;
     Shared<Node *> root_;
     /// Where the row written last stands; no node: it is not known. The writer's own.
@@ -165,7 +188,10 @@ void Memtable::search(const Key &key, Step *path) const {
     while (true) {
         const uint32_t place = node->place(key);
         path[node->level] = Step{node, place};
-        if (node->level == 0) return node->fetch_row(place);
+        if (node->level == 0) {
+            if (place > 0) node->fetch_row(place - 1);
+            return node->fetch_row(place);
+        }
         node = node->child(place - 1);
         node->fetch();
     }
@@ -174,6 +200,9 @@ void Memtable::search(const Key &key, Step *path) const {
 bool Memtable::InsertKey(KeyHandle handle) {
     Link *link = static_cast<Link *>(handle);
     const Key key = link->key();
+    const uint64_t hash = hash_key(key.user_key());
+    filter_.fetch(hash);
+    if (lookups_) lookups_->note_write(hash, key.sequence());
     Step path[levels_max];
     if (follows_newest(key)) {
         // The leaf will not be split: nobody asks for the steps above it.
@@ -193,6 +222,7 @@ bool Memtable::InsertKey(KeyHandle handle) {
     after->previous.set(link);
     newest_ = leaf->count() < Node::capacity ? path[0] : Step{nullptr, 0};
     add(path, link);
+    filter_.add(hash);
     return true;
 }
 
@@ -209,6 +239,8 @@ void Memtable::add(const Step *step, void *entry) {
     // descend, each with a node to itself.
     const bool ascends = node->ascends() && place == Node::capacity;
     const uint32_t half = ascends ? Node::capacity : Node::capacity / 2;
+    // Both halves are about to read all their keys.
+    for (uint32_t i = 0; i < Node::capacity; ++i) __builtin_prefetch(node->entry(i));
     Node *right = make_node(node->level, node->first_of(ascends ? entry : node->entry(half)));
     right->limit(0, end_of(step));
     for (uint32_t i = half; i < Node::capacity; ++i) right->insert(i - half, node->entry(i));
@@ -256,8 +288,10 @@ class MemtableIterator : public MemTableRep::Iterator {
         link_ = is_there ? gap.after : gap.before;
     }
 
-   private:
+   protected:
     const Memtable &memtable_;
+
+   private:
     const Link *link_;
 };
 
@@ -283,6 +317,11 @@ class Lookup final : public MemTableRep {
     struct OnStack final : MemtableIterator {
         using MemtableIterator::MemtableIterator;
         static void operator delete(void *) {}
+
+        /// A lookup wants only rows of this user key. Without one, the iterator stays at the end.
+        void Seek(const Slice &internal_key, const char *row) override {
+            if (memtable_.may_contain(Key(internal_key))) MemtableIterator::Seek(internal_key, row);
+        }
     };
 
     OnStack iterator_;
@@ -295,19 +334,26 @@ void Memtable::Get(
 
 class MemtableFactory final : public rocksdb::MemTableRepFactory {
    public:
+    explicit MemtableFactory(Setup setup) : setup_(std::move(setup)) {}
+
     using MemTableRepFactory::CreateMemTableRep;
     MemTableRep *CreateMemTableRep(
         const MemTableRep::KeyComparator &, Allocator *allocator, const rocksdb::SliceTransform *,
         Logger *) override {
-        return new Memtable(allocator);
+        return new Memtable(allocator, setup_);
     }
 
     const char *Name() const override { return "RowRing"; }
     bool CanHandleDuplicatedKey() const override { return true; }
+
+   private:
+    const Setup setup_;
 };
 
 }  // namespace
 
-std::shared_ptr<rocksdb::MemTableRepFactory> make_memtable_factory() {
-    return std::make_shared<MemtableFactory>();
+std::shared_ptr<rocksdb::MemTableRepFactory> make_memtable_factory(
+    const rocksdb::Options &options, std::shared_ptr<LookupCache> lookups) {
+    return std::make_shared<MemtableFactory>(
+        Setup{options.write_buffer_size, options.write_buffer_manager, std::move(lookups)});
 }

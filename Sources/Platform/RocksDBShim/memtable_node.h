@@ -63,12 +63,42 @@ struct Key {
         const size_t rest = count - offset;
         return rest >= sizeof value ? value : value & ~(~uint64_t(0) >> (8 * rest));
     }
+
+    /// Reads the key as a string of bits that sorts as keys do. Each byte takes 16 bits, of which the first is
+    /// set. Then come 64 bits with the complement of the sequence number, of which the first is clear.
+    bool bit(uint32_t index) const {
+        if (index / 16 < count) return (0x8000 | uint8_t(bytes[index / 16])) >> (15 - index % 16) & 1;
+        const size_t rest = index - 16 * count;
+        return rest < 64 && (~sequence() << 8 >> 8) >> (63 - rest) & 1;
+    }
+
+    Slice user_key() const { return Slice(bytes, count); }
 };
 
 /// How many bytes are the same at the beginning of two user keys, and so of all between them.
 inline uint32_t common_bytes(const Key &one, const Key &other) {
-    const char *end = one.bytes + std::min(one.count, other.count);
-    return std::mismatch(one.bytes, end, other.bytes).first - one.bytes;
+    const size_t count = std::min(one.count, other.count);
+    for (size_t offset = 0; offset < count; offset += 8) {
+        // Never reads too far: eight other bytes follow a user key.
+        uint64_t a, b;
+        memcpy(&a, one.bytes + offset, sizeof a);
+        memcpy(&b, other.bytes + offset, sizeof b);
+        if (a != b) return std::min(count, offset + __builtin_ctzll(a ^ b) / 8);
+    }
+    return count;
+}
+
+constexpr uint32_t no_bit = UINT32_MAX;
+
+/// The first `Key::bit` in which two keys differ, or `no_bit`. Keys must be shorter than 256 MiB.
+inline uint32_t first_difference(const Key &one, const Key &other) {
+    const uint32_t common = common_bytes(one, other);
+    if (common < std::min(one.count, other.count)) {
+        return 16 * common + __builtin_clz(uint8_t(one.bytes[common] ^ other.bytes[common])) - 16;
+    }
+    if (one.count != other.count) return 16 * common;
+    const uint64_t bits = one.sequence() ^ other.sequence();
+    return bits == 0 ? no_bit : 16 * common + __builtin_clzll(bits);
 }
 
 /// Reads the length before an internal key, a varint.
@@ -136,31 +166,31 @@ class Node {
     /// How many of the entries begin before the key; a branch's first one always does.
     uint32_t place(const Key &key) const {
         uint32_t low = level == 0 ? 0 : 1;
-        uint32_t high = count();
+        const uint32_t end = count();
         const uint32_t common = common_.get();
+        if (common == unknown) return place_among(low, end, key);
         const uint64_t digits = key.digits(common);
-        while (low < high) {
+        for (uint32_t high = end; low < high;) {
             const uint32_t middle = (low + high) / 2;
-            const uint64_t found = digits_[middle].get();
-            const bool is_before = found == digits || common == unknown
-                ? first_of(entry(middle))->key().precedes(key)
-                : found < digits;
-            if (is_before) {
+            if (digits_[middle].get() < digits) {
                 low = middle + 1;
             } else {
                 high = middle;
             }
         }
-        return low;
+        uint32_t high = low;
+        while (high < end && digits_[high].get() == digits) ++high;
+        return place_among(low, high, key);
     }
 
     /// There must be room.
     void insert(uint32_t place, void *entry) {
         const uint32_t last = count();
         for (uint32_t i = last; i > place; --i) {
-            set(i, entries_[i - 1].get(), digits_[i - 1].get());
+            set(i, entries_[i - 1].get(), digits_[i - 1].get(), forks_[i - 1].get());
         }
-        set(place, entry, digits(place, entry, common_.get()));
+        set(place, entry, digits(place, entry, common_.get()), fork(place, entry));
+        if (place < last) forks_[place + 1].set(fork(place + 1, this->entry(place + 1)));
         ascends_ = place == last;
     }
 
@@ -185,7 +215,45 @@ class Node {
         return level > 0 && place == 0 ? 0 : first_of(entry)->key().digits(common);
     }
 
-    void set(uint32_t place, void *entry, uint64_t digits) {
+    /// The value of `forks_` for an entry. Searches never read that of the first entry that they consider.
+    uint32_t fork(uint32_t place, void *entry) const {
+        if (place <= (level == 0 ? 0 : 1)) return 0;
+        return first_difference(first_of(this->entry(place - 1))->key(), first_of(entry)->key());
+    }
+
+    /// As `place`, among entries that their digits do not tell apart. Each key that it reads is a cache miss, so it
+    /// reads only one: `forks_` are a Patricia trie, which leads to the entry that shares most bits with the key
+    /// (Ferguson, "Bit-Tree: A Data Structure for Fast File Processing", 1992).
+    uint32_t place_among(uint32_t low, uint32_t high, const Key &key) const {
+        if (low >= high) return low;
+        uint32_t nearest = low;
+        // Forks after this bit are in a subtree that the key does not enter.
+        uint32_t passed = no_bit;
+        for (uint32_t i = low + 1; i < high; ++i) {
+            const uint32_t fork = forks_[i].get();
+            if (fork >= passed) continue;
+            if (key.bit(fork)) {
+                nearest = i;
+                passed = no_bit;
+            } else {
+                passed = fork;
+            }
+        }
+        if (level > 0) child(nearest)->fetch();
+        const uint32_t difference = first_difference(key, first_of(entry(nearest))->key());
+        if (difference == no_bit) return nearest;
+        // The key is on one side of all entries that share that bit with the nearest.
+        if (key.bit(difference)) {
+            do ++nearest;
+            while (nearest < high && forks_[nearest].get() > difference);
+        } else {
+            while (nearest > low && forks_[nearest].get() > difference) --nearest;
+        }
+        return nearest;
+    }
+
+    void set(uint32_t place, void *entry, uint64_t digits, uint32_t fork) {
+        forks_[place].set(fork);
         entries_[place].set(entry);
         digits_[place].set(digits);
         if (place == count()) count_.set(place + 1);
@@ -197,6 +265,8 @@ class Node {
     Shared<uint32_t> common_{0};
     /// What follows them in the first key of each entry: most searches get by without the keys.
     Shared<uint64_t> digits_[capacity];
+    /// The first bit in which the first key of each entry differs from that of the entry before it.
+    Shared<uint32_t> forks_[capacity];
     /// `Link` in a leaf, else `Node`.
     Shared<void *> entries_[capacity];
 };

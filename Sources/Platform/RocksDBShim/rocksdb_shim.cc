@@ -7,6 +7,7 @@
 #include "file_encryption.h"
 #include "file_room.h"
 #include "guarded_files.h"
+#include "page_cache_files.h"
 #include "table_layout.h"
 
 #include <rocksdb/convenience.h>
@@ -18,6 +19,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -91,7 +93,7 @@ rocksdb_shim_status rocksdb_shim_open(
     const rocksdb_shim_keys *keys, rocksdb_shim_found *found, rocksdb_shim_db **db) {
     std::unique_ptr<FileEncryption> encryption;
     if (keys->make) encryption = std::make_unique<FileEncryption>(*keys, path);
-    std::shared_ptr<rocksdb::FileSystem> files = rocksdb::FileSystem::Default();
+    std::shared_ptr<rocksdb::FileSystem> files = page_cache_file_system();
     std::unique_ptr<rocksdb::Env> side_env =
         rocksdb::NewCompositeEnv(encryption ? encryption->wrap(files) : files);
     rocksdb::Env *env = side_env.get();
@@ -114,7 +116,8 @@ rocksdb_shim_status rocksdb_shim_open(
         if (!checked.ok()) return make_status(checked);
     }
     auto errors = std::make_shared<BackgroundErrors>();
-    rocksdb::Options options = make_options(*settings);
+    auto lookups = std::make_shared<LookupCache>();
+    rocksdb::Options options = make_options(*settings, lookups);
     options.listeners.push_back(errors);
     auto cuts = std::make_shared<TableCuts>();
     options.sst_partitioner_factory = cuts;
@@ -143,6 +146,7 @@ rocksdb_shim_status rocksdb_shim_open(
     handle->db.reset(opened);
     handle->errors = errors;
     handle->cuts = cuts;
+    handle->lookups = lookups;
     handle->level0 = std::make_unique<Level0Limits>(*handle);
     handle->pacer = std::make_unique<WritePacer>(*handle);
     handle->statistics = options.statistics;
@@ -207,6 +211,8 @@ rocksdb_shim_status rocksdb_shim_write(rocksdb_shim_db *db, rocksdb_shim_batch *
     db->level0->defer_compaction(db->pacer->is_behind());
     db->level0->review();
     const auto lock = db->writes.share();
+    std::optional<LookupCache::RangeChange> change;
+    if (batch->batch.HasDeleteRange()) change.emplace(*db->lookups);
     return make_status(db->db->Write(options, &batch->batch));
 }
 

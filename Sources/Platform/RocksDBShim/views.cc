@@ -4,6 +4,7 @@
 #include "guarded_cache.h"
 #include "memory_only.h"
 #include "scan_guard.h"
+#include "tickers.h"
 
 #include <algorithm>
 #include <string>
@@ -19,12 +20,20 @@ struct rocksdb_shim_view {
     /// Null once the database is closed.
     const rocksdb::Snapshot *snapshot;
     bool fills_cache;
+    LookupCache::Moment moment;
+    /// Iterators that a `MemoryOnly` attempt has finished with, or null. Giving one new bounds costs far less than
+    /// making one. Other reads leave none: a view may last for hours, and an iterator pins memtables and tables.
+    std::array<std::atomic<rocksdb_shim_iterator *>, 4> spares{};
 
     MaskList masks() const { return owner->masks.of(epoch, snapshot->GetSequenceNumber()); }
 };
 
 struct rocksdb_shim_iterator {
     Readers *readers;
+    /// The view that takes it as a spare, which outlives it; null if it is not to be reused.
+    rocksdb_shim_view *lender = nullptr;
+    /// False until the first move after it got its bounds.
+    bool has_moved = false;
     /// RocksDB refers to the slices, and the slices to the strings, for as long as it iterates.
     std::string lower, upper;
     Slice lower_slice, upper_slice;
@@ -34,17 +43,26 @@ struct rocksdb_shim_iterator {
     ScanGuard guard;
     MaskList masks;
 
+    /// RocksDB reads the bounds anew at each seek.
+    void set_bounds(const Slice &new_lower, const Slice &new_upper) {
+        lower_slice = lower.assign(new_lower.data(), new_lower.size());
+        upper_slice = upper.assign(new_upper.data(), new_upper.size());
+        has_moved = false;
+    }
+
     /// Makes a move, if the thread's budget allows it.
     template <typename Move>
     void move(bool forwards, Move first) {
+        has_moved = true;
         if (!MemoryOnly::is_active()) return move_to_visible(forwards, first);
         if (MemoryOnly::charge(1, 0)) move_to_visible(forwards, first);
         if (!MemoryOnly::charge(0, 0) || !fits_budget()) guard.fail(MemoryOnly::give_up());
     }
 
     bool fits_budget() {
-        // `Incomplete` means that the move has passed `skipped_rows_max`.
-        if (!iterator->Valid()) return !iterator->status().IsIncomplete();
+        // The move has passed `skipped_rows_max`, or found damage, which an ordinary read must report.
+        if (!guard.status().ok() || !iterator->status().ok()) return false;
+        if (!iterator->Valid()) return true;
         return MemoryOnly::charge(0, iterator->key().size() + iterator->value().size());
     }
 
@@ -75,10 +93,35 @@ rocksdb_shim_status deliver(
     return make_status(status);
 }
 
-Readers *readers_of_thread(rocksdb_shim_db &db) {
-    static std::atomic<size_t> threads{0};
-    static thread_local const size_t number = threads++;
-    return &db.readers[number % db.readers.size()];
+Readers *readers_of_thread(rocksdb_shim_db &db) { return &db.readers[thread_number() % db.readers.size()]; }
+
+void destroy(rocksdb_shim_iterator *handle) {
+    {
+        std::lock_guard<std::mutex> guard(handle->readers->mutex);
+        handle->readers->iterators.erase(handle);
+        handle->iterator.reset();
+    }
+    delete handle;
+}
+
+/// Returns null if the view has none.
+rocksdb_shim_iterator *take_spare(rocksdb_shim_view &view) {
+    for (auto &spare : view.spares) {
+        if (!spare.load(std::memory_order_relaxed)) continue;
+        if (auto *handle = spare.exchange(nullptr)) return handle;
+    }
+    return nullptr;
+}
+
+/// Returns whether the iterator's view has taken it.
+bool keep_as_spare(rocksdb_shim_iterator *handle) {
+    if (!handle->lender || !MemoryOnly::is_active() || !handle->iterator) return false;
+    if (!handle->guard.status().ok() || !handle->iterator->status().ok()) return false;
+    for (auto &spare : handle->lender->spares) {
+        rocksdb_shim_iterator *none = nullptr;
+        if (spare.compare_exchange_strong(none, handle)) return true;
+    }
+    return false;
 }
 
 }  // namespace
@@ -140,13 +183,22 @@ rocksdb_shim_status rocksdb_shim_get_persisted(
 rocksdb_shim_view *rocksdb_shim_view_new(rocksdb_shim_db *db, bool fills_cache) {
     Readers *readers = readers_of_thread(*db);
     std::lock_guard<std::mutex> guard(readers->mutex);
-    const uint64_t epoch = db->masks.epoch();
-    auto *view = new rocksdb_shim_view{db, readers, epoch, db->db->GetSnapshot(), fills_cache};
+    uint64_t epoch = 0;
+    const rocksdb::Snapshot *snapshot = nullptr;
+    LookupCache::Moment moment = db->lookups->moment([&] {
+        // Read here, so that a view in the era after an ingestion never has that ingestion's mask.
+        epoch = db->masks.epoch();
+        snapshot = db->db->GetSnapshot();
+        return snapshot->GetSequenceNumber();
+    });
+    if (!fills_cache) moment.era = LookupCache::no_era;
+    auto *view = new rocksdb_shim_view{db, readers, epoch, snapshot, fills_cache, moment};
     readers->views.insert(view);
     return view;
 }
 
 void rocksdb_shim_view_free(rocksdb_shim_view *view) {
+    while (auto *spare = take_spare(*view)) destroy(spare);
     {
         std::lock_guard<std::mutex> guard(view->readers->mutex);
         if (view->snapshot) {
@@ -161,44 +213,59 @@ rocksdb_shim_status rocksdb_shim_view_get(
     rocksdb_shim_view *view, const void *key, size_t key_count, rocksdb_shim_value_sink sink,
     void *context) {
     if (!MemoryOnly::charge(1, 0)) return make_status(MemoryOnly::give_up());
+    const Slice wanted = slice(key, key_count);
+    const uint64_t hash = hash_key(wanted);
+    LookupCache &lookups = *view->owner->lookups;
+    bool fits = true;
+    const bool is_known = lookups.find(wanted, hash, view->moment, [&](const Slice *value) {
+        if (!value) return;
+        fits = MemoryOnly::charge(0, value->size());
+        if (fits) sink(context, value->data(), value->size());
+    });
+    if (is_known) return fits ? make_status(Status::OK()) : make_status(MemoryOnly::give_up());
+
     count_nothing();
     is_reading_thread = true;
     rocksdb::ReadOptions options;
     options.snapshot = view->snapshot;
     PinnableSlice value;
     rocksdb::DB *db = view->owner->db.get();
-    Status status = db->Get(options, db->DefaultColumnFamily(), slice(key, key_count), &value);
-    if (!MemoryOnly::charge(0, value.size())) return make_status(MemoryOnly::give_up());
-    if (find_mask(view->masks(), slice(key, key_count))) status = Status::NotFound();
+    Status status = db->Get(options, db->DefaultColumnFamily(), wanted, &value);
+    const bool has_failed = !status.ok() && !status.IsNotFound();
+    if ((has_failed && MemoryOnly::is_active()) || !MemoryOnly::charge(0, value.size())) {
+        return make_status(MemoryOnly::give_up());
+    }
+    if (find_mask(view->masks(), wanted)) status = Status::NotFound();
+    if (!has_failed) lookups.keep(wanted, hash, view->moment, status.ok() ? &value : nullptr);
     return deliver(status, value, sink, context);
 }
 
 rocksdb_shim_iterator *rocksdb_shim_iterator_new(
     rocksdb_shim_view *view, const void *lower, size_t lower_count, bool bounded,
     const void *upper, size_t upper_count) {
-    auto *handle = new rocksdb_shim_iterator;
+    // The first seek fails if this exhausts the budget.
+    MemoryOnly::charge(1, 0);
+    const bool is_reusable = bounded && MemoryOnly::is_active();
+    rocksdb_shim_iterator *handle = is_reusable ? take_spare(*view) : nullptr;
+    if (!handle) handle = new rocksdb_shim_iterator;
+    handle->set_bounds(slice(lower, lower_count), slice(upper, upper_count));
+    if (handle->iterator) return handle;
+
     handle->readers = readers_of_thread(*view->owner);
-    handle->lower = slice(lower, lower_count).ToString();
-    handle->lower_slice = Slice(handle->lower);
+    if (is_reusable) handle->lender = view;
     count_nothing();
     is_reading_thread = true;
     rocksdb::ReadOptions options;
     options.snapshot = view->snapshot;
     options.fill_cache = view->fills_cache;
     if (MemoryOnly::is_active()) {
-        // The first seek fails if this exhausts the budget.
-        MemoryOnly::charge(1, 0);
         options.max_skippable_internal_keys = MemoryOnly::skipped_rows_max;
         // The last user of a replaced table deletes its file.
         options.background_purge_on_iterator_cleanup = true;
     }
     ScanGuard::prepare(options);
     options.iterate_lower_bound = &handle->lower_slice;
-    if (bounded) {
-        handle->upper = slice(upper, upper_count).ToString();
-        handle->upper_slice = Slice(handle->upper);
-        options.iterate_upper_bound = &handle->upper_slice;
-    }
+    if (bounded) options.iterate_upper_bound = &handle->upper_slice;
     std::lock_guard<std::mutex> guard(handle->readers->mutex);
     handle->guard.run([&] { handle->iterator.reset(view->owner->db->NewIterator(options)); });
     handle->masks = view->masks();
@@ -207,12 +274,7 @@ rocksdb_shim_iterator *rocksdb_shim_iterator_new(
 }
 
 void rocksdb_shim_iterator_free(rocksdb_shim_iterator *handle) {
-    {
-        std::lock_guard<std::mutex> guard(handle->readers->mutex);
-        handle->readers->iterators.erase(handle);
-        handle->iterator.reset();
-    }
-    delete handle;
+    if (!keep_as_spare(handle)) destroy(handle);
 }
 
 void rocksdb_shim_iterator_seek(
@@ -228,7 +290,7 @@ void rocksdb_shim_iterator_seek_backwards(
 }
 
 bool rocksdb_shim_iterator_is_valid(const rocksdb_shim_iterator *handle) {
-    return handle->guard.status().ok() && handle->iterator->Valid();
+    return handle->has_moved && handle->guard.status().ok() && handle->iterator->Valid();
 }
 
 void rocksdb_shim_iterator_next(rocksdb_shim_iterator *handle) {

@@ -56,7 +56,9 @@ import Testing
             if let value: Bytes? = try attempt({ try view.value(for: lower) }) {
                 #expect(value == expected[0].value)
             }
-            if let found: [Entry] = try attempt({ try view.entries(lower: lower, upper: upper) }) {
+            // The budget has room for one read from the page cache at most.
+            func scan() throws -> [Entry] { try view.entries(lower: lower, upper: upper) }
+            if let found: [Entry] = try attempt(operations: 30, scan) {
                 #expect(found == expected)
                 completed += 1
             } else {
@@ -69,6 +71,46 @@ import Testing
         }
         #expect(completed > 0 && givenUp > 0)
         try engine.close()
+    }
+
+    /// Within an attempt, a view gives an iterator that has been dropped to the next scan, with new bounds.
+    @Test func reusedIteratorsSeeWhatNewOnesSee() throws {
+        let subject = try EngineUnderTest(.rocksDB)
+        defer { withExtendedLifetime(subject) {} }
+        var generator = SeededGenerator(seed: 102)
+        for round in 0..<3 {
+            var batch = WriteBatch()
+            batch.deleteRange(from: [1, UInt8(50 * round)], to: [1, UInt8(50 * round + 30)])
+            for entry in Self.entries where Bool.random(using: &generator) {
+                batch.put(entry.key, [UInt8(round)] + entry.value.prefix(40))
+            }
+            try subject.engine.commit(batch)
+            if round < 2 { try subject.engine.flush() }
+        }
+        let view: any ReadView = try subject.engine.makeReadView()
+        func walk(_ first: UInt8, _ count: UInt8) throws -> [Entry] {
+            let iterator = try view.makeIterator(lower: [1, first], upper: [1, first + count])
+            #expect(!iterator.isValid)
+            let isForwards: Bool = count % 2 == 0
+            if isForwards { iterator.seek(to: []) } else { iterator.seekBackwards(to: [2]) }
+            var found: [Entry] = []
+            while iterator.isValid, found.count < 12 {
+                found.append(Entry(key: iterator.key, value: iterator.value))
+                if isForwards { iterator.next() } else { iterator.previous() }
+            }
+            try iterator.checkStatus()
+            return found
+        }
+        let scans: [(first: UInt8, count: UInt8)] = (0..<100).map { _ in
+            (
+                UInt8.random(in: 0..<220, using: &generator),
+                UInt8.random(in: 0..<30, using: &generator)
+            )
+        }
+        func walkAll() throws -> [[Entry]] { try scans.map { try walk($0.first, $0.count) } }
+        let expected: [[Entry]] = try walkAll()
+        let found: [[Entry]]? = try attempt(operations: 100_000, bytes: 1 << 20, walkAll)
+        #expect(found == expected)
     }
 
     @Test func theBudgetCountsOperationsBytesAndSkippedRows() throws {

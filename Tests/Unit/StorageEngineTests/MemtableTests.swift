@@ -80,6 +80,30 @@ import Testing
         for entry in expected { #expect(try view.value(for: entry.key) == entry.value) }
     }
 
+    /// Postings share long prefixes, and some keys are prefixes of others, so eight bytes do not tell them apart.
+    @Test func keysWithLongCommonPrefixesStandInOrder() throws {
+        var generator = SeededGenerator(seed: 102)
+        var model: [Bytes: Bytes] = [:]
+        let letters: Bytes = [0, 1, 0x80, 0xFF]
+        for round in UInt8(0)..<40 {
+            var batch = WriteBatch()
+            for _ in 0..<50 {
+                var key = Bytes(repeating: 0, count: 9 * Int.random(in: 1...3, using: &generator))
+                for _ in 0..<Int.random(in: 0..<6, using: &generator) {
+                    key.append(letters[Int.random(in: 0..<4, using: &generator)])
+                }
+                batch.put(key, [round])
+                model[key] = [round]
+            }
+            try engine.commit(batch)
+        }
+        let expected = model.map { Entry(key: $0.key, value: $0.value) }
+            .sorted { $0.key.lexicographicallyPrecedes($1.key) }
+        let view = try engine.makeReadView()
+        #expect(try view.entries() == expected)
+        for entry in expected { #expect(try view.value(for: entry.key) == entry.value) }
+    }
+
     /// A row that every batch writes, as `applied`: its versions fill nodes of their own.
     @Test func aViewFindsItsVersionAmongThousands() throws {
         var views: [(number: UInt64, view: any ReadView)] = []

@@ -158,7 +158,8 @@ import Testing
         let engine = try open()
         _ = try engine.value(for: Self.key(1))
         let cold = engine.statistics
-        _ = try engine.value(for: Self.key(1))
+        // Another key of the same block, because the lookup cache has the first.
+        _ = try engine.value(for: Self.key(2))
         for (before, after) in zip(cold.cacheLookups, engine.statistics.cacheLookups) {
             #expect(before.misses > 0 && after.misses == before.misses, "\(before.kind)")
             #expect(after.hits > before.hits, "\(before.kind)")

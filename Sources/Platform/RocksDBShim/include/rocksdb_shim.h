@@ -268,7 +268,7 @@ rocksdb_shim_status rocksdb_shim_reencrypt(
 /// name.
 uint64_t rocksdb_shim_int_property(rocksdb_shim_db *db, const char *name);
 
-/// A counter of RocksDB's, such as `rocksdb.stall.micros`; zero when it has none of that name.
+/// A counter of RocksDB's, such as `rocksdb.stall.micros`; zero unless tickers.h keeps it.
 uint64_t rocksdb_shim_ticker(rocksdb_shim_db *db, const char *name);
 
 /// The bytes that the keys from `lower` up to `upper` take in table files, estimated from their indexes.
@@ -288,7 +288,7 @@ rocksdb_shim_status rocksdb_shim_view_get(
     void *context);
 
 /// An iterator over the keys from `lower` to below `upper`, which counts if `bounded`. Copies the
-/// bounds. `lower` must not be above `upper`.
+/// bounds. `lower` must not be above `upper`. Free it before its view.
 rocksdb_shim_iterator *rocksdb_shim_iterator_new(
     rocksdb_shim_view *view, const void *lower, size_t lower_count, bool bounded,
     const void *upper, size_t upper_count);

@@ -32,6 +32,19 @@ extension RocksDBEngine.Statistics {
             .gauge(
                 "spine_rocksdb_pending_compaction_bytes",
                 "RocksDB's estimate of its compaction backlog.", pendingCompactionBytes),
+            .counter("spine_rocksdb_lookups_total", "Point lookups that reached RocksDB.", lookups),
+            .counter("spine_rocksdb_seeks_total", "Seeks of iterators.", seeks),
+            .counter(
+                "spine_rocksdb_written_rows_total", "Puts and deletions in committed batches.",
+                writtenRows),
+            .counter(
+                "spine_rocksdb_written_bytes_total", "Bytes of committed batches.", writtenBytes),
+            .counter(
+                "spine_rocksdb_flushed_bytes_total", "Bytes of tables written by flushes.",
+                flushedBytes),
+            .counter(
+                "spine_rocksdb_compacted_bytes_total", "Bytes of tables written by compactions.",
+                compactedBytes),
         ])
     }
 }
