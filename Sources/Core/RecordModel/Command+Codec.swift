@@ -257,7 +257,10 @@ extension ByteReader {
 
     mutating func readText(_ field: StaticStringName) throws(DecodingFailure) -> String {
         let at = offset
-        guard let text = String(validating: try readLengthPrefixed(field), as: UTF8.self) else {
+        let raw: ArraySlice<UInt8> = try readLengthPrefixed(field)
+        // The validating initializer is not specialized.
+        if raw.allSatisfy({ $0 < 0x80 }) { return String(decoding: raw, as: UTF8.self) }
+        guard let text = String(validating: raw, as: UTF8.self) else {
             throw .invalid(field: field, offset: at)
         }
         return text

@@ -159,7 +159,10 @@ extension ByteReader {
         _ field: StaticStringName, _ read: (inout ByteReader) throws(DecodingFailure) -> Element
     ) throws(DecodingFailure) -> [Element] {
         var elements: [Element] = []
-        for _ in 0..<(try readCount(field)) { elements.append(try read(&self)) }
+        let count: Int = try readCount(field)
+        // The count is not yet known to be true.
+        if count > 0 { elements.reserveCapacity(Swift.min(count, 64)) }
+        for _ in 0..<count { elements.append(try read(&self)) }
         return elements
     }
 

@@ -39,14 +39,14 @@ import Primitives
 
     /// nil if no keyspace can have the name. The keyspace need not exist.
     package init?(name: String) {
-        if let builtIn = Self.all.first(where: { $0.name == name }) {
+        let isFHIR: Bool = name.utf8.starts(with: "fhir-".utf8) && name.utf8.count > 5
+        if !isFHIR, let builtIn = Self.all.first(where: { $0.name == name }) {
             self = builtIn
             return
         }
         func isLetter(_ byte: UInt8) -> Bool { 0x61 <= byte && byte <= 0x7A }
-        let isFHIR = name.hasPrefix("fhir-") && name.utf8.count > 5
         guard name.utf8.count <= 32, name.utf8.first.map(isLetter) == true,
-            isFHIR || !name.hasPrefix("fhir"),
+            isFHIR || !name.utf8.starts(with: "fhir".utf8),
             name.utf8.allSatisfy({ isLetter($0) || 0x30 <= $0 && $0 <= 0x39 || $0 == 0x2D })
         else { return nil }
         self.init(hashing: name)
@@ -54,11 +54,15 @@ import Primitives
 
     /// As `init(name:)`, but also for a shard, whose name is its keyspace's, a dot and a number.
     package init?(nameOrShard name: String) {
+        guard name.utf8.contains(0x2E) else {
+            guard let whole = KeyspaceID(name: name) else { return nil }
+            self = whole
+            return
+        }
         let parts = name.split(separator: ".", omittingEmptySubsequences: false)
-        guard let whole = KeyspaceID(name: String(parts[0])) else { return nil }
-        self = whole
-        guard parts.count > 1 else { return }
-        guard whole.isPlaced, let number = UInt32(parts[1]) else { return nil }
+        guard parts.count > 1, let whole = KeyspaceID(name: String(parts[0])), whole.isPlaced,
+            let number = UInt32(parts[1])
+        else { return nil }
         self = whole.shard(number)
         guard label == name else { return nil }
     }
@@ -115,7 +119,7 @@ import Primitives
 
     /// Follows the ID in a stored format. A built-in keyspace adds no bytes.
     package func writeName(to writer: inout ByteWriter) {
-        if isPlaced { writer.writeLengthPrefixed(Bytes((label ?? "").utf8)) }
+        if isPlaced { writer.writeLengthPrefixed((label ?? "").utf8) }
     }
 
     /// Reads what `writeName` wrote.

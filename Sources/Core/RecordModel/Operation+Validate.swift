@@ -9,10 +9,7 @@ extension Operation {
     package func validate() -> CommandRefusal? {
         if let refusal = refusal(depth: 0) { return refusal }
         guard case .txn(let txn) = self else { return nil }
-        for list in [txn.success, txn.failure] {
-            if case .failure(let refusal) = KeysTouched.collect(list) { return refusal }
-        }
-        return nil
+        return KeysTouched.refusal(of: txn.success) ?? KeysTouched.refusal(of: txn.failure)
     }
 
     private func refusal(depth: Int) -> CommandRefusal? {
@@ -31,7 +28,10 @@ extension Operation {
                 return .malformed("transactions nested deeper than \(Self.nestingDepthMax)")
             }
             if txn.compares.contains(where: \.range.lacksKey) { return .emptyKey }
-            for operation in txn.success + txn.failure {
+            for operation in txn.success {
+                if let refusal = operation.refusal(depth: depth + 1) { return refusal }
+            }
+            for operation in txn.failure {
                 if let refusal = operation.refusal(depth: depth + 1) { return refusal }
             }
             return nil
@@ -54,8 +54,18 @@ private struct KeysTouched {
     var deletedKeys: Set<Bytes> = []
     var deletedRanges: [KeyRange] = []
 
+    static func refusal(of operations: [Operation]) -> CommandRefusal? {
+        // A single operation conflicts with nothing, unless it holds others.
+        if operations.count <= 1 {
+            guard case .txn? = operations.first else { return nil }
+        }
+        guard case .failure(let refusal) = collect(operations) else { return nil }
+        return refusal
+    }
+
     static func collect(_ operations: [Operation]) -> Result<KeysTouched, CommandRefusal> {
         var touched = KeysTouched()
+        if operations.count > 1 { touched.puts.reserveCapacity(operations.count) }
         for case .deleteRange(let request) in operations where request.range.end != .unbounded {
             if request.range.end == .single {
                 touched.deletedKeys.insert(request.range.lower)

@@ -206,8 +206,8 @@ package final class RecordStore: Sendable {
             state: before, startRevision: startRevision, limits: limits,
             preparedCache: preparedCache, capturing: capturing, isLarge: isLarge)
         writer.knownIndexState = indexState
-        // A put writes up to three rows, and one more for each term.
-        writer.pending.reserveCapacity(3 * fresh.count)
+        // A put writes up to three rows, and one more for each term. A FHIR resource has dozens of terms.
+        writer.pending.reserveCapacity(3 * fresh.count + (keyspace.isFHIR ? 60 : 0))
         var applied: [AppliedEntry] = []
         applied.reserveCapacity(fresh.count)
         var marks: [DigestMark] = []

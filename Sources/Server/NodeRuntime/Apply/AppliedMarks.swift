@@ -94,13 +94,14 @@ final class AppliedMarks: Sendable {
     }
 
     private static func encode(_ slot: Slot, of group: GroupID) -> Bytes {
-        var writer = ByteWriter()
+        var writer = ByteWriter(reserving: slotBytes)
         writer.write(UInt64(group.rawValue))
         writer.write(slot.replica.rawValue)
         writer.write(slot.index.rawValue)
         writer.write(slot.term.rawValue)
-        writer.writeRaw(Bytes(repeating: 0, count: slotBytes - 36))
-        writer.write(CRC32C.checksum(writer.bytes))
+        while writer.count < slotBytes - 4 { writer.write(UInt32(0)) }
+        let checksum: UInt32 = CRC32C.checksum(writer.bytes)
+        writer.write(checksum)
         return writer.bytes
     }
 }
