@@ -36,10 +36,16 @@ struct Leadership: Sendable {
     /// The latest read round that heartbeats carry, and the latest that a quorum has confirmed.
     var round: UInt64 = 0
     var confirmedRound: UInt64 = 0
+    /// Set while the round in flight has gone to only a quorum.
+    var narrowRound: NarrowRound?
     /// Wait for the term's first commit.
     var heldReads: [ReadOrigin] = []
     /// Wait for their round, ascending.
     var pendingReads = Deque<PendingRead>()
+
+    struct NarrowRound: Sendable {
+        var sentAt: MonotonicTime?
+    }
 
     struct ZoneWait: Hashable, Sendable {
         /// At a quorum when the wait began; it is over once this is committed.

@@ -23,6 +23,10 @@ struct Progress: Sendable {
     var isAsleep = false
     /// The latest read round that it has confirmed.
     var ackedRound: UInt64 = 0
+    /// It was in the quorum that confirmed the latest round, so the next read round goes to it.
+    var isPrompt = false
+    /// The tick at which entries were last sent to it.
+    var entriesSentAt: UInt64?
     /// The highest commit index that it has been told.
     var sentCommitIndex = LogIndex.zero
     /// Set for a replica that is no member any more.

@@ -137,9 +137,7 @@ extension RaftGroup {
             effects.roleChange = now
         }
         sharedSlice = nil
-        var finished = Effects()
-        swap(&finished, &effects)
-        return finished
+        return exchange(&effects, with: Effects())
     }
 
     private mutating func handOut() {

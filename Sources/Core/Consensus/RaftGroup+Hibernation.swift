@@ -107,6 +107,7 @@ extension RaftGroup {
         for i in leadership!.progress.indices {
             leadership!.progress[i].isActive = false
             leadership!.progress[i].isAsleep = false
+            leadership!.progress[i].isPrompt = false
         }
         sendHeartbeats()
     }

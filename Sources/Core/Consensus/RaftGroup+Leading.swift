@@ -46,6 +46,8 @@ extension RaftGroup {
             openLeaseRound()
             sendHeartbeats()
             spreadRecords()
+        } else if leadership!.narrowRound != nil {
+            sendHeartbeats()
         }
     }
 

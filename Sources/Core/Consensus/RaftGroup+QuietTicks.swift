@@ -25,6 +25,7 @@ extension RaftGroup {
 
     private func quietTicks(of led: Leadership, _ lostNodes: [NodeID]) -> Int {
         guard led.lostNodes == lostNodes, log.commitIndex == log.lastIndex, led.zoneWait == nil,
+            led.narrowRound == nil,
             configurationIndex <= log.commitIndex, !configuration.voters.isJoint
         else { return 0 }
         let timeout = settings.electionTimeoutTicks

@@ -6,7 +6,13 @@ import Primitives
 // A leader serves reads in rounds. One round of heartbeats is under way at a time, and reads that
 // come meanwhile share the next: its number rides on heartbeats, and a quorum that returns it, or
 // a later one, proves that the leader still led after the reads had come.
+//
+// A round goes only to the quorum that confirmed the previous one. It is widened to all members at the
+// next tick, or when another read finds it overdue. The first quorum to respond then gets the next round.
 extension RaftGroup {
+    /// A read that finds a round to only a quorum this old widens it.
+    static let narrowRoundNanosecondsMax: UInt64 = 2_000_000
+
     mutating func leaderRead(_ origins: [ReadOrigin]) {
         if !origins.isEmpty { leadership!.noteRequest() }
         #if PlantedBugs
@@ -42,8 +48,9 @@ extension RaftGroup {
     mutating func receivedReadIndexRequest(_ context: ReadContext, from peer: ReplicaID) {
         // Asked of a replica that leads no more, or not yet: the asker tries again.
         guard leadership != nil else { return }
+        let own: ReplicaID = replica
         guard context.confirmsTerm, hasCommittedInTerm,
-            configuration.voters.outcome({ $0 == replica || $0 == peer }) == .won
+            configuration.voters.outcome({ $0 == own || $0 == peer }) == .won
         else { return leaderRead([.follower(context)]) }
         leadership!.noteRequest()
         answer(.follower(context), .ready(log.commitIndex))
@@ -65,22 +72,47 @@ extension RaftGroup {
 
     /// Begins the next round if reads wait for it and none is under way.
     private mutating func startRound() {
-        guard let last = leadership!.pendingReads.last, last.round > leadership!.round,
-            leadership!.confirmedRound == leadership!.round
-        else { return }
-        sendHeartbeats()
+        guard let next = leadership!.pendingReads.last?.round, next > leadership!.round else {
+            return
+        }
+        guard leadership!.confirmedRound == leadership!.round else { return widenOverdueRound() }
+        let own: ReplicaID = replica
+        let outcome = configuration.voters.outcome { [progress = leadership!.progress] voter in
+            voter == own || progress.contains { $0.replica == voter && $0.isPrompt }
+        }
+        guard outcome == .won else { return sendHeartbeats() }
+        openRound(next)
+        leadership!.narrowRound = Leadership.NarrowRound(sentAt: clock)
+        for i in leadership!.progress.indices where leadership!.progress[i].isPrompt {
+            sendHeartbeat(toPosition: i, hibernates: false)
+        }
         // A group with one voter needs no answer.
         confirmRounds()
     }
 
+    private mutating func widenOverdueRound() {
+        guard let sentAt = leadership!.narrowRound?.sentAt, let clock,
+            clock.nanoseconds - sentAt.nanoseconds >= Self.narrowRoundNanosecondsMax
+        else { return }
+        sendHeartbeats()
+    }
+
     mutating func confirmRounds() {
         // A closure that used `self` would copy the whole group.
-        let (own, round, progress) = (replica, leadership!.round, leadership!.progress)
-        let agreed: UInt64 = configuration.voters.agreed { voter in
+        let (own, round) = (replica, leadership!.round)
+        let voters: JointConfiguration = configuration.voters
+        let agreed: UInt64 = voters.agreed { [progress = leadership!.progress] voter in
             voter == own ? round : progress.first { $0.replica == voter }?.ackedRound ?? 0
         }
         guard agreed > leadership!.confirmedRound else { return }
         leadership!.confirmedRound = agreed
+        leadership!.narrowRound = nil
+        for i in leadership!.progress.indices {
+            let isPrompt =
+                leadership!.progress[i].ackedRound >= agreed
+                && voters.contains(leadership!.progress[i].replica)
+            leadership!.progress[i].isPrompt = isPrompt
+        }
         leadership!.lease.confirmed(through: agreed)
         while let read = leadership!.pendingReads.first, read.round <= agreed {
             leadership!.pendingReads.removeFirst()

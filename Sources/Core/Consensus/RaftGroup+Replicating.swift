@@ -67,6 +67,7 @@ extension RaftGroup {
             leadership!.progress[i].nextIndex = end.next
             if !entries.isEmpty {
                 leadership!.progress[i].inflight.add(lastIndex: end, bytes: bytes)
+                leadership!.progress[i].entriesSentAt = ticks
             }
             let told = min(log.commitIndex, end)
             leadership!.progress[i].sentCommitIndex = max(
@@ -174,8 +175,11 @@ extension RaftGroup {
             leadership!.progress[i].flow = .probe(paused: false)
         }
         // If everything in flight was lost, no answer would ever come. One empty append behind it
-        // is refused then, and the leader probes.
-        if leadership!.progress[i].matchIndex < log.lastIndex
+        // is refused then, and the leader probes. Entries of this tick are probably still on their way.
+        let isOnItsWay =
+            leadership!.progress[i].entriesSentAt == ticks
+            && leadership!.progress[i].nextIndex > log.lastIndex
+        if leadership!.progress[i].matchIndex < log.lastIndex && !isOnItsWay
             || leadership!.progress[i].flow != .replicate
         {
             sendAppend(toPosition: i, evenEmpty: true)
@@ -197,24 +201,29 @@ extension RaftGroup {
 
     mutating func sendHeartbeats() {
         leadership!.heartbeatElapsed = 0
+        leadership!.narrowRound = nil
         // Reads that gathered behind a round need not wait for an answer to it that may be lost.
         if let last = leadership!.pendingReads.last, last.round > leadership!.round {
             openRound(last.round)
         }
         let hibernates = isIdle
         for i in leadership!.progress.indices {
-            #if PlantedBugs
-                let told =
-                    PlantedBug.active == .heartbeatTellsTooMuch
-                    ? log.commitIndex : min(leadership!.progress[i].matchIndex, log.commitIndex)
-            #else
-                let told = min(leadership!.progress[i].matchIndex, log.commitIndex)
-            #endif
-            sendNow(
-                .heartbeat(
-                    Heartbeat(commitIndex: told, round: leadership!.round, hibernates: hibernates)),
-                to: leadership!.progress[i].replica)
+            sendHeartbeat(toPosition: i, hibernates: hibernates)
         }
+    }
+
+    mutating func sendHeartbeat(toPosition i: Int, hibernates: Bool) {
+        #if PlantedBugs
+            let told =
+                PlantedBug.active == .heartbeatTellsTooMuch
+                ? log.commitIndex : min(leadership!.progress[i].matchIndex, log.commitIndex)
+        #else
+            let told = min(leadership!.progress[i].matchIndex, log.commitIndex)
+        #endif
+        let round = leadership!.confirmedRound < leadership!.round ? leadership!.round : 0
+        sendNow(
+            .heartbeat(Heartbeat(commitIndex: told, round: round, hibernates: hibernates)),
+            to: leadership!.progress[i].replica)
     }
 
     /// Followers apply, and answer reads, as soon as they know that an entry is committed. Those

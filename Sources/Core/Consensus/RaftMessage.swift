@@ -128,8 +128,8 @@ package enum AppendResponse: Hashable, Sendable {
 package struct Heartbeat: Hashable, Sendable {
     /// No further than what the receiver has acknowledged: its log may differ beyond.
     package var commitIndex: LogIndex
-    /// Counts the leader's read rounds within its term; zero before the first. A term has one
-    /// leader in one incarnation, so term and round together never repeat.
+    /// Counts the leader's read rounds within its term. A term has one leader in one incarnation, so
+    /// term and round together never repeat. Zero means that no round waits for the response.
     package var round: UInt64
     /// The group has nothing to do: a receiver whose log ends at `commitIndex` in the leader's term
     /// stops counting ticks until it is woken.

@@ -33,8 +33,8 @@ struct GroupSlot: Sendable {
     var barriers: [OrderBarrier] = []
     /// The latest term in which this leader began a transfer because it is drained.
     var drainTransferTerm: Term?
-    /// The latest round that left with a heartbeat, and its term: a later one does not wait.
-    var sentRound: (term: Term, round: UInt64) = (.zero, 0)
+    /// The commits that other nodes wait for, as far as this replica has learned that as leader.
+    var awaited = AwaitedCommits()
 
     var proposals = GroupProposals()
     var reads = GroupReads()

@@ -167,18 +167,19 @@ extension MultiRaft {
     ///   - wallClock: microseconds since 1970, as this node's clock reads now.
     package mutating func endTurn(now: MonotonicTime, wallClock: UInt64) -> NodeEffects {
         flushRequests(now: now, wallClock: wallClock)
-        var effects = NodeEffects()
-        swap(&effects, &turn.effects)
-        effects.outgoing = turn.outgoing.batches
-        turn.append.send(turn.afterDurable.batches)
-        if !turn.append.isEmpty { effects.append = turn.append }
-        for id in effects.touched {
+        releaseDeferred()
+        for id in turn.effects.touched {
             if let place = places[id] { slots[place].isTouched = false }
         }
-        count(turn.outgoing.batches)
-        count(turn.append.messagesAfterDurable)
-        (turn.append, turn.outgoing, turn.afterDurable) = (AppendBatch(), Outbox(), Outbox())
-        return effects
+        turn.effects.outgoing = turn.outgoing.take()
+        count(turn.effects.outgoing)
+        // Messages that wait for the log always come with a ticket.
+        if !turn.append.isEmpty {
+            turn.append.send(turn.afterDurable.take())
+            count(turn.append.messagesAfterDurable)
+            turn.effects.append = exchange(&turn.append, with: AppendBatch())
+        }
+        return exchange(&turn.effects, with: NodeEffects())
     }
 
     private mutating func count(_ batches: [NodeBatch]) {

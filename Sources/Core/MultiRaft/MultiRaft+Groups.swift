@@ -90,7 +90,6 @@ extension MultiRaft {
             learn(member.replica, at: member.node, place: place)
         }
         for message in effects.messages { send(message, of: place) }
-        noteRound(of: effects.messages, place: place)
         if let work = effects.append {
             for message in work.messagesAfterDurable { sendWhenDurable(message, of: place) }
             turn.append.append(work, of: id)

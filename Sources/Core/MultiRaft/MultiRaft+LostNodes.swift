@@ -122,9 +122,12 @@ extension MultiRaft {
 
     /// Nodes from which nothing has been heard for an election timeout.
     var lostNodes: [NodeID] {
-        peers.filter {
-            !$0.isHeard && ticks - $0.lastHeard > UInt64(settings.electionTimeoutTicks)
-        }.map(\.node)
+        let (now, timeout) = (ticks, UInt64(settings.electionTimeoutTicks))
+        var lost: [NodeID] = []
+        for at in peers.indices where !peers[at].isHeard && now - peers[at].lastHeard > timeout {
+            lost.append(peers[at].node)
+        }
+        return lost
     }
 
     private func isLost(_ node: NodeID) -> Bool {

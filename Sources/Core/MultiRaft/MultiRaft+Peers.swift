@@ -60,13 +60,17 @@ extension MultiRaft {
     }
 
     mutating func sendSignsOfLife() {
-        for peer in peers {
+        for (at, peer) in peers.enumerated() {
             let isWanted = peer.lastWanted.map {
                 ticks - $0 <= UInt64(settings.electionTimeoutTicks)
             }
             guard peer.sleepers > 0 || isWanted == true else { continue }
-            turn.outgoing.append(
-                NodeHeartbeat(wantsAnswer: peer.sleepers > 0), to: peer.node, incarnation)
+            let alive = NodeHeartbeat(wantsAnswer: peer.sleepers > 0)
+            if carriesReads(at) {
+                peers[at].deferred.append(alive, at: ticks, incarnation)
+            } else {
+                turn.outgoing.append(alive, to: peer.node, incarnation)
+            }
         }
     }
 }

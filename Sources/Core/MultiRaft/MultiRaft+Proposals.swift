@@ -58,6 +58,7 @@ extension MultiRaft {
 
     /// Once per turn: everything that came goes into one append, or one message to the leader.
     mutating func flushRequests(now: MonotonicTime, wallClock: UInt64) {
+        guard !waiting.isEmpty else { return }
         let flushing = waiting
         waiting = []
         for id in flushing {
@@ -71,6 +72,9 @@ extension MultiRaft {
     }
 
     private mutating func flushProposals(_ place: Int, wallClock: UInt64) {
+        if slots[place].proposals.forwardedHere.isEmpty, slots[place].proposals.held.isEmpty {
+            return
+        }
         let forwardedHere = slots[place].proposals.forwardedHere
         slots[place].proposals.forwardedHere = []
         for (forward, origin) in forwardedHere {
@@ -178,7 +182,7 @@ extension MultiRaft {
             return refuse(forward, to: origin, .notLeader)
         }
         switch propose(forward.commands, place: place, wallClock: wallClock) {
-        case .accepted: break
+        case .accepted(_, _, let through): slots[place].awaited.note(through, by: origin)
         case .refused(.notLeader), .refused(.transferInProgress):
             refuse(forward, to: origin, .notLeader)
         case nil, .refused(.uncommittedTailFull), .refused(.entryTooLarge):

@@ -16,22 +16,25 @@ extension MultiRaft {
         guard active.count <= Self.groupsAskedMax, waiting.isEmpty, wakes.count == 0,
             notBegun.isEmpty
         else { return 0 }
+        let next = nextOwnTick()
+        guard next > ticks + 1, !active.contains(where: { $0.quietTicks == 0 }) else { return 0 }
         let lostNodes = self.lostNodes
         guard lostNodes == lostNodesTold else { return 0 }
-        let next = nextOwnTick
-        guard next > ticks + 1 else { return 0 }
         return min(Int(next - ticks - 1), quietTicksOfAwake(lostNodes: lostNodes))
     }
 
-    /// The first tick at which there may be something to do whatever the groups say: signs of life or heartbeats
-    /// that wait leave, a deadline is reached, or a node has been silent for too long.
-    private var nextOwnTick: UInt64 {
+    /// The first tick at which there may be something to do whatever the groups say: signs of life or messages
+    /// that wait leave, a deadline is reached, or a node has been silent for too long. It is mutating only to avoid a copy.
+    private mutating func nextOwnTick() -> UInt64 {
         let interval = UInt64(
             heldHeartbeats.isEmpty ? settings.signOfLifeTicks : settings.heartbeatTicks)
         var next = (ticks / interval + 1) * interval
         if let deadline = deadlines.firstTick { next = min(next, deadline) }
-        for peer in peers {
-            let lostAt = peer.lastHeard + UInt64(settings.electionTimeoutTicks) + 1
+        for at in peers.indices {
+            if let since = peers[at].deferred.since {
+                next = min(next, since + settings.deferralTicks)
+            }
+            let lostAt = peers[at].lastHeard + UInt64(settings.electionTimeoutTicks) + 1
             if lostAt > ticks { next = min(next, lostAt) }
         }
         return next

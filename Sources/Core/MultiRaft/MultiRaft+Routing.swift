@@ -68,12 +68,13 @@ extension MultiRaft {
 
     mutating func send(_ message: RaftMessage, of place: Int) {
         guard let to = destination(of: message, place: place) else { return }
-        if case .heartbeat(let heartbeat) = message.kind,
-            holds(heartbeat, of: message, to: to, place: place)
-        {
-            return
+        if let peer = deferringPeer(for: message, to: to, place: place) {
+            peers[peer].deferred.append(message, at: ticks, incarnation)
+        } else if isTicking, case .heartbeat(let heartbeat) = message.kind, heartbeat.round == 0 {
+            heldHeartbeats.append((to: to, message: message))
+        } else {
+            turn.outgoing.append(message, to: to, incarnation)
         }
-        turn.outgoing.append(message, to: to, incarnation)
     }
 
     mutating func sendWhenDurable(_ message: RaftMessage, of place: Int) {

@@ -11,6 +11,8 @@ package struct MultiRaftSettings: Hashable, Sendable {
     var signOfLifeTicks: Int {
         electionTimeoutTicks >= 6 * heartbeatTicks ? 2 * heartbeatTicks : heartbeatTicks
     }
+    /// Ticks for which a message that nobody waits for may wait for another to the same node. Zero defers nothing.
+    var deferralTicks: UInt64 { UInt64(min(2, electionTimeoutTicks / 8)) }
     /// Proposals of this node's clients without an outcome yet. Beyond it they are refused as
     /// `overloaded`.
     package var maxPendingProposals: Int

@@ -12,6 +12,12 @@ extension NodeMessages {
         !forwards.isEmpty || messages.contains { $0.entryBytes > 0 }
     }
 
+    /// Whether `parts` has an urgent part.
+    var hasUrgentPart: Bool {
+        alive != nil || !heartbeats.isEmpty || !heartbeatAnswers.isEmpty || !refusals.isEmpty
+            || messages.contains { $0.entryBytes == 0 }
+    }
+
     /// What is urgent, and what is bulky in parts of bounded size; each in the order in which it
     /// was said. Raft bears the two overtaking each other.
     package func parts(

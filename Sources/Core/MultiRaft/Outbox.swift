@@ -26,11 +26,25 @@ struct Outbox: Sendable {
         batches[at].messages.alive = alive
     }
 
+    /// Puts messages that were said earlier before those of this turn.
+    mutating func prepend(_ earlier: consuming NodeMessages, to node: NodeID) {
+        let at = position(of: node, earlier.incarnation)
+        earlier.append(contentsOf: batches[at].messages)
+        batches[at].messages = earlier
+    }
+
+    /// Whether a frame without entries or commands leaves for the node anyway.
+    func hasUrgentPart(for node: NodeID) -> Bool {
+        batches.contains { $0.to == node && $0.messages.hasUrgentPart }
+    }
+
+    mutating func take() -> [NodeBatch] { exchange(&batches, with: []) }
+
     private mutating func position(of node: NodeID, _ incarnation: UInt64) -> Int {
         let at = batches.firstIndex { $0.to >= node } ?? batches.count
         if at == batches.count || batches[at].to != node {
-            let empty = NodeBatch(to: node, messages: NodeMessages(incarnation: incarnation))
-            batches.insert(empty, at: at)
+            batches.append(NodeBatch(to: node, messages: NodeMessages(incarnation: incarnation)))
+            for later in (at + 1..<batches.count).reversed() { batches.swapAt(later - 1, later) }
         }
         return at
     }

@@ -16,6 +16,8 @@ struct PeerNode: Sendable {
     /// The tick at which it last wanted this node's signs of life.
     var lastWanted: UInt64?
     var forwardsSeen = SeenForwards()
+    var reads = ReadTraffic()
+    var deferred = DeferredMessages()
 
     init(_ node: NodeID, now: UInt64) {
         self.node = node

@@ -98,7 +98,7 @@ def test_leader_leases_save_messages_and_serve_no_stale_read(clusters):
     cluster = clusters.serving()
     with check("leader leases are switched on member by member, and reads then need no messages"):
         without = messages_for_a_read(cluster.leader())
-        assert without >= 2, f"{without} messages for a read that asks two others"
+        assert without >= 1, f"{without} messages for a read that asks one follower"
         cluster.flags = ["--leader-lease-drift-ppm", "10000"]
         for node in cluster.nodes:
             cluster.restart(node)
