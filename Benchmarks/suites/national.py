@@ -102,7 +102,12 @@ def run(options: argparse.Namespace, results: Results) -> None:
     subjects: list[Subject] = []
     figures: list[Figures] = [{"patients": size, "rate": plan.rate, "seed": options.seed} for size in plan.sizes]
     peers: dict[str, Figures] = {}
+    before: list[Subject] = []
     stack, peer = ExitStack(), None
+
+    def all_servers_cpu() -> float:
+        return sum(each.cluster.cpu() for each in subjects + before)
+
     try:
         if not options.no_postgresql:
             say("Loading PostgreSQL")
@@ -110,12 +115,16 @@ def run(options: argparse.Namespace, results: Results) -> None:
         for size, own in zip(plan.sizes, figures):
             say(f"Loading {size:,} patients")
             cluster = NationalCluster(folder / str(size), options.bin)
-            subjects.append(Subject(cluster, National(people, size, cluster.tokens, cluster.prescribers),
-                                    lambda: sum(each.cluster.cpu() for each in subjects)))
+            subjects.append(Subject(cluster, National(people, size, cluster.tokens, cluster.prescribers), all_servers_cpu))
             own["state_bytes"] = prepare(subjects[-1]) / size
+        if options.before:
+            say(f"Loading the programs in {options.before}")
+            cluster = NationalCluster(folder / "before", options.before.resolve())
+            before.append(Subject(cluster, National(people, plan.sizes[-1], cluster.tokens, cluster.prescribers), all_servers_cpu))
+            prepare(before[0])
         audited = [(each.sent, each.cluster.audit_entries()) for each in subjects]
         say("The steady phase")
-        measure_steady(plan, subjects, peer)
+        measure_steady(plan, subjects + before, peer)
         if peer:
             peers["postgresql"] = summary(peer.steady) | {"version": peer.database.run("SHOW server_version").split()[0]}
         stack.close()
@@ -128,7 +137,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
         for subject, own, idle in zip(subjects, figures, idle_cores(subjects, plan.idle_rounds)):
             own |= summary(subject.steady) | {"idle_cores": idle}
         say("The saturated mix")
-        for own, saturated in zip(figures, measure_saturated(plan, subjects)):
+        saturations = measure_saturated(plan, subjects + before)
+        for own, saturated in zip(figures, saturations):
             own["saturated"] = saturated
             own["cores_used_by_others"] = max(own["cores_used_by_others"], saturated["cores_used_by_others"])
         subject, large = subjects[-1], figures[-1]
@@ -141,12 +151,10 @@ def run(options: argparse.Namespace, results: Results) -> None:
         say("The highest rate")
         large["highest"] = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
         large["cores_used_by_others"] = max(each["cores_used_by_others"] for each in (large, *large["highest"]["steps"]))
-        if options.before:
-            say(f"The programs in {options.before}")
-            try:
-                peers["before"] = measure_before(NationalCluster(folder / "before", options.before.resolve()), plan, subjects[-1])
-            except (ClusterError, OSError) as error:
-                results.failed(f"--before: {error}")
+        if before:
+            say(f"The highest rate of the programs in {options.before}")
+            peers["before"] = finish_before(before[0], plan, saturations[-1])
+            before.pop().cluster.kill()
         timeline = latency_chart.Timeline(f"{large['patients']:,} patients, {plan.rate:,g} requests/s")
         say("Losing a zone")
         large["zone_loss"] = subject.lose_zone(plan.rate, plan.fault, timeline)
@@ -208,23 +216,12 @@ def measure_saturated(plan: Plan, subjects: list[Subject]) -> list[Figures]:
     return [saturated_summary(own[1:]) for own in rounds]
 
 
-def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figures:
-    """The steady phase, the saturated and the highest rate of other programs with the same patients and layout. `ours` is stopped meanwhile,
-    so that both have the same idle neighbours."""
-    subject = Subject(cluster, National(ours.workload.people, ours.workload.size, cluster.tokens, cluster.prescribers),
-                      lambda: cluster.cpu() + ours.all_servers_cpu())
-    ours.cluster.stop()
-    try:
-        version = Spinectl(cluster.binaries).ok("--version").stdout.strip()
-        prepare(subject)
-        subject.steady = [subject.measure_mix(plan.rate, plan.lead_in, plan.steady) for _ in range(plan.rounds)]
-        [saturated] = measure_saturated(plan, [subject])
-        highest = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
-        return highest | {"version": version, "steady": summary(subject.steady), "saturated": saturated,
-                          "cores_used_by_others": max(each["cores_used_by_others"] for each in (saturated, *highest["steps"]))}
-    finally:
-        cluster.kill()
-        ours.cluster.serve()
+def finish_before(subject: Subject, plan: Plan, saturated: Figures) -> Figures:
+    """Adds the highest rate to the figures of the earlier programs, which have taken their turns in the other phases."""
+    highest = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
+    return highest | {"version": Spinectl(subject.cluster.binaries).ok("--version").stdout.strip(),
+                      "steady": summary(subject.steady), "saturated": saturated,
+                      "cores_used_by_others": max(each["cores_used_by_others"] for each in (saturated, *highest["steps"]))}
 
 
 def idle_cores(subjects: list[Subject], rounds: int) -> list[float]:
