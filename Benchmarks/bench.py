@@ -17,7 +17,7 @@ SUITES = {"national": "national", "size": "size", "head-to-head": "head_to_head"
           "recovery": "recovery", "backups": "backups", "fail-over": "fail_over", "overload": "overload",
           "records": "records", "catch-up": "catch_up", "scale": "scale", "partitions": "partitions", "micro": "micro",
           "groups": "groups", "transactions": "transactions", "timing": "timing", "documents": "documents",
-          "terminology": "terminology"}
+          "terminology": "terminology", "features": "features"}
 SERVERS = ["etcd", "spined"]
 # What `--check` can print, in its order. `etcd` stands for the download of release 3.5.
 PRODUCTS = ("spined", "spinectl", "loadgenerator", "microbench", "etcd")
@@ -26,7 +26,7 @@ UNUSED = {"national": "loadgenerator etcd", "size": "loadgenerator etcd", "head-
           "backups": "etcd", "fail-over": "spinectl", "overload": "spinectl", "records": "spinectl etcd", "catch-up": "etcd",
           "scale": "etcd", "partitions": "loadgenerator etcd", "groups": "loadgenerator etcd",
           "transactions": "loadgenerator etcd", "timing": "etcd", "documents": "loadgenerator etcd",
-          "terminology": "loadgenerator etcd"}
+          "terminology": "loadgenerator etcd", "features": "loadgenerator etcd"}
 
 
 def servers(text):

@@ -335,6 +335,15 @@ def test_security_measures_a_cycle_on_the_clusters_of_head_to_head(binaries, fol
     assert len(puts) == 3 and all(line["is_in_cycle"] and line["cpu_us"] > 0 for line in puts), puts
 
 
+@pytest.mark.full
+def test_every_feature_is_measured_and_ranked(binaries, folder):
+    result = run_suite("features", binaries, folder, "--quick")
+    assert result.returncode == 0, result.stdout[-2000:] + result.stderr[-1000:]
+    lines = sorted(map(json.loads, (folder / "lines").read_text().splitlines()), key=lambda line: -line["distance"])
+    ranked = [row.split("|")[1].strip() for row in result.stdout.splitlines() if row.startswith("| ")]
+    assert len(lines) > 80 and ranked[1:len(lines) + 1] == [line["case"] for line in lines], result.stdout
+
+
 def test_load_goes_to_its_keyspace(binaries, single):
     """a load goes to the keyspace that it is for"""
     for keyspace, keys in (("fhir", 3), ("default", 2)):
