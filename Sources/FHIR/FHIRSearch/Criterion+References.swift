@@ -224,9 +224,14 @@ extension SearchView {
     /// The keys of the resources of a type that the hits refer to.
     func targets(of hits: [Hit], _ link: Parameter, _ type: String) throws -> Set<Bytes> {
         var keys: Set<Bytes> = []
+        var resolved: Set<LocalReference> = []
         for hit in hits {
             for value in link.values(in: try hit.resource(in: self).node) {
-                let found: [Resource] = try resolve(value, among: [type], versioned: false)
+                if case .reference(let target) = value, !resolved.insert(target).inserted {
+                    continue
+                }
+                let found: [Resource] = try resolve(
+                    value, among: [type], versioned: false, form: .index)
                 keys.formUnion(found.map(\.record.key))
                 if found.isEmpty, type == "Patient", link.followsMerges {
                     keys.formUnion(try patientRecords.deletedAndMerged(value).map(Self.patientKey))
@@ -322,8 +327,9 @@ extension SearchView {
     /// The stored resources of some types that a reference or canonical names.
     ///
     /// - Parameter versioned: follow `/_history/version` to that version instead of the current one.
-    func resolve(_ value: ElementValue, among types: [String], versioned: Bool) throws -> [Resource]
-    {
+    func resolve(
+        _ value: ElementValue, among types: [String], versioned: Bool, form: Resource.Form = .tree
+    ) throws -> [Resource] {
         func patients(numbered number: String) throws -> [Resource] {
             try patientRecords.copies(ofNumber: number).sorted().compactMap {
                 try resource(LocalReference(type: "Patient", id: $0).key)
@@ -341,7 +347,7 @@ extension SearchView {
                 return named.filter { version == nil || version == $0.tree["version"]?.string }
             }
             guard versioned, let version = target.version else {
-                return try resource(target.key).map { [$0] } ?? []
+                return try resource(target.key, form: form).map { [$0] } ?? []
             }
             return try Int64(version).flatMap { try resource(target.key, version: Revision($0)) }
                 .map { [$0] } ?? []

@@ -11,7 +11,7 @@ import RecordStore
 package struct Criterion {
     var matches: (Subject) throws -> Bool
     /// An indexed resource that matches has a term in one of these.
-    var filters: [TermFilter]?
+    var filters: [TermFilter]? { didSet { table = nil } }
     /// A resource that matches has one of these keys.
     var keys: Set<Bytes>?
     /// Decides by a version's timestamp alone.
@@ -34,6 +34,8 @@ package struct Criterion {
     /// Set if the criterion, or the one that it negates, only tests this parameter against these sets of codes.
     var judgedParameter: Parameter?
     var judges: [CodeJudge] = []
+    /// Of `filters`, once a search is about to test entries with them.
+    var table: FilterTable?
 
     /// For `SearchView.unindexed`.
     var clauses: [[TermRange]] { ((filters.map { [$0] } ?? []) + implied).map { $0.map(\.range) } }
@@ -56,6 +58,7 @@ package struct Criterion {
         if let time { return time(entry.microseconds) }
         if let opposite { return opposite.filters.verdict(on: entry).map { !$0 } }
         if implied.contains(where: { $0.verdict(on: entry) == false }) { return false }
+        if let table { return table.verdict(on: entry.terms(in: table.hull)) }
         return filters?.verdict(on: entry)
     }
 

@@ -232,11 +232,15 @@ package final class SearchView {
     /// nil if it is missing or hidden.
     ///
     /// - Parameter past: an earlier revision than the view's.
-    package func resource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
-        guard confinement != nil || screen != nil else { return try storedResource(key, at: past) }
+    package func resource(_ key: Bytes, at past: Revision? = nil, form: Resource.Form = .tree)
+        throws -> Resource?
+    {
+        guard confinement != nil || screen != nil else {
+            return try storedResource(key, at: past, form: form)
+        }
         let isLatest = past.map { $0 == ownReader?.revision } ?? isCurrent
         guard let type = ResourceKey(key)?.type, !hides(type),
-            let found = try storedResource(key, at: past),
+            let found = try storedResource(key, at: past, form: form),
             try shows(found, isLatest: isLatest)
         else { return nil }
         return try screened(found, isLatest: isLatest)

@@ -138,6 +138,22 @@ import Testing
         return costs
     }
 
+    @Test func aRecordsGroupDoesNotLoadItsOtherMembers() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            let members: [String] = (0..<10).map { "{'entity':{'reference':'Patient/p\($0)'}}" }
+            let group: String =
+                "'resourceType':'Group','id':'g','member':[\(members.joined(separator: ","))]"
+            try await Self.store(Self.crowd(10) + [group], in: fhir)
+            let view: SearchView = try Self.view(of: fhir)
+            let stored: Resource? = try view.resource(Bytes("Group/g".utf8))
+            let page: [Resource] = [try #require(stored)]
+            let included: [Resource] = try view.patientRecords.included(
+                for: page, of: ["p3"], isListed: { _ in false })
+            #expect(included.map(\.key.id) == ["p3"])
+            #expect(view.plan.resources == 2)
+        }
+    }
+
     @Test func aPageCostsWhatItReturns() async throws {
         let earlier = Mutex<[String: Cost]>([:])
         for size in Self.sizes {

@@ -11,6 +11,7 @@ import RecordStore
 extension PatientRecords {
     /// An attachment with more referrers is common material, such as a leaflet.
     private static let referrersMax = 100
+    private static let linkTerms: TermRange = .prefix([Term.anyReference])
 
     package enum Extent: Sendable {
         /// The resources that refer to the patient themselves.
@@ -290,10 +291,10 @@ extension PatientRecords {
 
     /// The keys that a resource links to. Its index entry lists them, unless some are absolute URLs or attachments.
     private func targets(of hit: Hit, in view: SearchView) throws -> [Bytes] {
-        if let terms = hit.entry?.terms,
+        if let terms = hit.entry?.terms(in: Self.linkTerms),
             !terms.contains(where: { $0.starts(with: ResourceLink.termPrefix) })
         {
-            return terms.filter { $0.first == Term.anyReference }.map { Bytes($0.dropFirst()) }
+            return terms.map { Bytes($0.dropFirst()) }
         }
         return localTargets(in: try hit.resource(in: view).node.json).map(\.key)
     }

@@ -24,6 +24,8 @@ extension PatientRecords {
             where link.type != "Subscription" && examined.insert(link.key).inserted {
                 // A listed attachment is not read twice, since it may be large.
                 if isListed(link.type), RecordTypes.attachments.contains(link.type) { continue }
+                // Another patient is never included, and a Group may name thousands.
+                if link.type == "Patient", ids?.contains(link.id) == false { continue }
                 // Not the version that a link names, which may be outdated or have been misfiled.
                 if let target = try view.resource(link.key) { targets.append(target) }
             }

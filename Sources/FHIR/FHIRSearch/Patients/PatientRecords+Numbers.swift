@@ -30,7 +30,9 @@ extension PatientRecords {
         }
         var holders: Set<String> = []
         if let registered {
-            let same = claimants.filter { Self.isSamePerson($0.tree, registered.tree) }
+            let same = claimants.filter {
+                $0.key.id != number && Self.isSamePerson($0.tree, registered.tree)
+            }
             holders = Set(same.map(\.key.id)).union([number])
         } else if let first = claimants.first {
             if listed.count < Self.claimantsMax,
@@ -184,7 +186,11 @@ extension PatientRecords {
             try tokens.allSatisfy { $0.dropLast() == [NHSNumber.system] }
             ? ownPatients(withNumbers: tokens.compactMap(\.last))
             : ownPatients(withIdentifier: token)
-        let found = try own.compactMap { try current($0) }.filter { $0.key.type == "Patient" }
+        let found: [Resource] = try own.compactMap { (key: Bytes) throws -> Resource? in
+            guard let name = ResourceKey(key), name.type == "Patient" else { return nil }
+            if let known = patientsByID[name.id] { return known }
+            return try current(key)
+        }
         guard !view.traits.isAllLocal else { return found }
         let number = String(token.trimmingPrefix(NHSNumber.system + "|"))
         let names: Set<String>? = number != token && ResourceID.isValid(number) ? [number] : nil

@@ -200,6 +200,7 @@ extension SearchView {
             {
                 located.hint = nil
             }
+            if let filters = located.filters { located.table = FilterTable(filters) }
             return located
         }
         let window = criteria.compactMap(\.positions).reduce(allPositions) { $0.clamped(to: $1) }
