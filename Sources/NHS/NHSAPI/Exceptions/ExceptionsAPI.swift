@@ -187,7 +187,8 @@ struct ExceptionsAPI: FHIRFacade {
 
     private static func isCaughtUp(_ caller: ServiceCaller) async -> Bool {
         let isApart: Bool = caller.base(of: NHSService.pds) != caller.base(of: NHSService.eps)
-        for service in [NHSService.eps] + (isApart ? [NHSService.pds] : []) {
+        // PDS's keeper writes the rows in EPS's base, whose one round in this request must therefore begin later.
+        for service in (isApart ? [NHSService.pds] : []) + [NHSService.eps] {
             let replies = try? await ExceptionRequest(.status).send(to: service, by: caller)
             guard replies?.allSatisfy({ $0 == true }) == true else { return false }
         }
