@@ -140,6 +140,12 @@ struct SearchCall: PagedCall {
         if mode == .condition {
             view.partitions?.directoryReads = []
             search = try view.condition(items, on: path)
+            guard search.caveatOnNestedCodes == nil else {
+                throw FHIRFailure(
+                    .unmetCondition, .processing,
+                    "Nothing was done, because a code that cannot be judged would go unnoticed within a chain, _has or a compound _filter. Search first, and write by id"
+                )
+            }
             if view.isIndexed { reply.guards = search.guards }
         } else {
             view.flaws?.warnInsteadOfFailing()
