@@ -69,6 +69,19 @@ package struct KeyspaceFacts: Sendable {
     package init(_ group: GroupFacts, replicasWanted: Int) {
         (self.group, self.replicasWanted) = (group, replicasWanted)
     }
+
+    /// Whether the product creates the keyspace with three replicas in a cluster of any size.
+    package static func growsWithCluster(_ name: String) -> Bool {
+        name == "terminology" || name.hasPrefix("audit_")
+    }
+
+    /// With fewer healthy replicas it is degraded. One that grows with the cluster lacks none while it is on every member.
+    ///
+    /// - Parameter members: nil if their number is unknown.
+    package func replicasExpected(members: Int?) -> Int {
+        guard let members, Self.growsWithCluster(group.name) else { return replicasWanted }
+        return min(replicasWanted, max(members, group.voters.count))
+    }
 }
 
 package struct BackupFacts: Sendable {

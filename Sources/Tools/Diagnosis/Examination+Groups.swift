@@ -76,13 +76,9 @@ extension Examination {
         }
     }
 
-    /// The product creates some keyspaces with three replicas in a cluster of any size, so that they grow with it. Like
-    /// the built-in ones, they lack nothing while they are on every member.
     private func replicasExpected(of keyspace: KeyspaceFacts) -> Int {
-        let name: String = keyspace.group.name
-        guard name == "terminology" || name.hasPrefix("audit_"), facts.memberListFailure == nil
-        else { return keyspace.replicasWanted }
-        return min(keyspace.replicasWanted, max(facts.members.count, keyspace.group.voters.count))
+        keyspace.replicasExpected(
+            members: facts.memberListFailure == nil ? facts.members.count : nil)
     }
 
     /// - Parameter keyspaces: they have the same unhealthy voters.

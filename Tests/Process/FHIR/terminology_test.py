@@ -115,6 +115,12 @@ def test_the_other_forms_of_a_search(server):
     with check("a condition does not act on a code that it cannot judge"):
         expect(412, server.request("DELETE", f"AllergyIntolerance?_id=new&code:not-in={quote(PENICILLINS)}"))
         expect(200, server.get("AllergyIntolerance/new"))
+        nested = f"_has:AllergyIntolerance:patient:code:not-in={quote(PENICILLINS)}"
+        assert "would go unnoticed" in json.dumps(expect(412, server.request("DELETE", f"Patient?_id=ada&{nested}")))
+        expect(200, server.get("Patient/ada"))
+    with check("a condition may have a chain beside a set of codes"):
+        beside = f"patient.family=nobody&code:below={SCT}|{t.PENICILLIN}"
+        expect(204, server.request("DELETE", f"AllergyIntolerance?{beside}"))
 
 
 def test_the_operations(server):
@@ -218,8 +224,9 @@ def test_validation_and_subscriptions_have_them_too(loaded, hook):
         record(server, "bound-peanut", t.PEANUT, meta=required)
 
 
-def test_a_sole_member_has_all_the_replicas_that_doctor_expects(loaded):
-    assert "degraded" not in loaded.run("doctor").stdout
+@pytest.mark.parametrize("command", ["doctor", "keyspace list", "keyspace show terminology"])
+def test_a_sole_member_has_all_the_replicas_that_are_expected(loaded, command):
+    assert "degraded" not in loaded.run(*command.split()).stdout
 
 
 def test_eps_knows_a_controlled_drug_without_its_extension(loaded):

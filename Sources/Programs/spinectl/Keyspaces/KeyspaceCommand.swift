@@ -304,7 +304,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
         }
 
         /// - Parameter stalled: the groups whose voters in force have no majority.
-        init(_ state: Spine_V1_KeyspaceState, stalled: Set<String> = []) {
+        /// - Parameter members: the number of the cluster's members, if it is known.
+        init(_ state: Spine_V1_KeyspaceState, stalled: Set<String> = [], members: Int? = nil) {
             (name, builtIn, replicasWanted) = (
                 printable(state.name), state.builtIn, state.replicasWanted
             )
@@ -316,7 +317,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     quarantined: $0.quarantined ? true : nil, health: $0.voter.health.rawValue)
             }
             let serving = state.replicas.filter { $0.state == .serving }
-            let safety = GroupFacts(state, zonesMin: 1).safety
+            let facts = KeyspaceFacts(
+                GroupFacts(state, zonesMin: 1), replicasWanted: Int(state.replicasWanted))
+            let safety = facts.group.safety
             status =
                 if state.deleting {
                     "deleting"
@@ -324,7 +327,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     "unavailable"
                 } else if state.restoring {
                     "restoring"
-                } else if safety.healthyCount < replicasWanted {
+                } else if safety.healthyCount < facts.replicasExpected(members: members) {
                     "degraded"
                 } else {
                     serving.count > replicasWanted
@@ -355,7 +358,14 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     "the server has only the built-in keyspaces; see spinectl upgrade status")
             }
             let stalled = await stalledChanges(among: states, client)
-            return states.map { Row($0, stalled: stalled) }
+            // Every member has a replica of keyspace `system`.
+            let systemName: String = KeyspaceID.system.name
+            var system: Spine_V1_KeyspaceState? = states.first { $0.name == systemName }
+            if KeyspaceFacts.growsWithCluster(name) {
+                system = try await client.keyspaces(named: systemName, serializable: true)?.first
+            }
+            let members: Int? = system?.replicas.count
+            return states.map { Row($0, stalled: stalled, members: members) }
         }
 
         /// The list does not say whether a failed replica that joins or leaves has a vote.

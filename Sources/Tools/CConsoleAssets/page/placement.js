@@ -23,26 +23,29 @@ export function kindOf(keyspace) {
 const replicasOf = (group) => group.replicas ?? [];
 const isRunning = (replica) => replica.health === "healthy";
 
+/** As `KeyspaceFacts.replicasExpected`. */
+const replicasExpected = (group, members) => (/^(terminology$|audit_)/.test(group.name) ? Math.min(group.replicasWanted, members.size) : group.replicasWanted);
+
 /** An index of CONDITIONS. `unavailable` has the names of the groups that cannot commit. */
-function groupRank(group, unavailable) {
+function groupRank(group, { unavailable, members }) {
   const voters = replicasOf(group).filter((replica) => replica.state === "SERVING");
   const running = voters.filter(isRunning).length;
   if (group.deleting) return 2;
-  return [unavailable.has(group.name), running < group.replicasWanted, false, group.restoring,
+  return [unavailable.has(group.name), running < replicasExpected(group, members), false, group.restoring,
     replicasOf(group).some((replica) => ["JOINING", "LEAVING"].includes(replica.state)), true].findIndex(Boolean);
 }
 
-const rank = (keyspace, unavailable) => Math.min(...groupsOf(keyspace).map((group) => groupRank(group, unavailable)));
+const rank = (keyspace, columns) => Math.min(...groupsOf(keyspace).map((group) => groupRank(group, columns)));
 
 /** The unavailable ones, then the degraded ones, then the others in their order. */
-export const troubledFirst = (keyspaces, { unavailable }) =>
-  keyspaces.map((keyspace) => [Math.min(rank(keyspace, unavailable), 2), keyspace]).sort(([a], [b]) => a - b).map(([, keyspace]) => keyspace);
+export const troubledFirst = (keyspaces, columns) =>
+  keyspaces.map((keyspace) => [Math.min(rank(keyspace, columns), 2), keyspace]).sort(([a], [b]) => a - b).map(([, keyspace]) => keyspace);
 
 /** `show(tone, text)` draws it. */
-export function condition(keyspace, { unavailable }, show = badge) {
-  const worst = rank(keyspace, unavailable);
+export function condition(keyspace, columns, show = badge) {
+  const worst = rank(keyspace, columns);
   const [tone, text] = CONDITIONS[worst];
-  const affected = keyspace.shards?.filter((shard) => groupRank(shard, unavailable) === worst).length;
+  const affected = keyspace.shards?.filter((shard) => groupRank(shard, columns) === worst).length;
   return show(tone, keyspace.shards && tone !== "good" ? `${text}: ${count(affected)} of ${count(keyspace.shards.length)}` : text);
 }
 
