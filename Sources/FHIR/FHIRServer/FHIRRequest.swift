@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRDatabase
 import JSON
+import Primitives
 import RecordModel
 
 /// A request to the FHIR service, whether it came by HTTP or as an entry of a batch.
@@ -35,6 +36,8 @@ struct FHIRRequest: Sendable {
     var uploaded: StoredDocument?
     /// The response is compact JSON, so a read or a search may set `FHIRAnswer.text`.
     var takesStoredText = false
+    /// For an entry of a batch: the result of `Database.readAhead`.
+    var readAhead: [Bytes: SealedRecord]?
     var acceptedTable = TableAcceptance.any
     var pseudonymKey: PseudonymKey?
     /// What full URLs start with, without a slash at the end.

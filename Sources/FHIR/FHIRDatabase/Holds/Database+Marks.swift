@@ -15,9 +15,8 @@ extension Database {
     ///
     /// - Parameter metHolds: the read has met a group with holds or marks.
     func tagged(_ record: Record, metHolds: Bool) async -> Record {
-        guard metHolds || mayBeInvalidated(record), record.matchesChecksum,
-            let tree = await EventLoopExecutor.leave(
-                toParse: [record], { (try? JSONParser.parse(record.value))?.object })
+        guard metHolds || mayBeInvalidated(record),
+            let tree = await EventLoopExecutor.leave(toParse: [record], { record.parsedTree })
         else { return record }
         let found: [RecoveryHold.Reason] = await notices(
             on: [Self.patients(of: tree)], metHolds: metHolds
@@ -27,6 +26,18 @@ extension Database {
         marked.value = JSONValue.object(RecoveryHold.tagging(tree, with: found)).serialized()
         marked.checksum = nil
         return marked
+    }
+
+    /// The records whose patients have no notice, so that `tagged` would not change them. They share its lookup.
+    func withoutNotices(_ records: [Record]) async -> [Record] {
+        let patients: [Set<String>] = await EventLoopExecutor.leave(toParse: records) {
+            records.map { (record: Record) -> Set<String> in
+                guard mayBeInvalidated(record), let tree = record.parsedTree else { return [] }
+                return Self.patients(of: tree)
+            }
+        }
+        let found: [[RecoveryHold.Reason]] = await notices(on: patients)
+        return zip(records, found).filter { $0.1.isEmpty }.map { $0.0 }
     }
 
     /// Saves most reads of a Patient, and all of a Binary, the lookup.
@@ -116,6 +127,11 @@ extension SearchView {
 }
 
 extension Record {
+    /// nil if it is damaged, which its reader reports.
+    fileprivate var parsedTree: JSONObject? {
+        matchesChecksum ? (try? JSONParser.parse(value))?.object : nil
+    }
+
     /// A mark changes the body and not the version, so a client's copy of this version is not current.
     package var hasMarkTag: Bool {
         checksum == nil && value.firstRange(of: RecoveryHold.tagSystem.utf8) != nil

@@ -32,6 +32,46 @@ extension Database {
         }
     }
 
+    /// The resources of one `readAhead`, and their stored bytes. It leaves further ones out.
+    package static let readAheadMax: Int = 50
+    private static let readAheadBytesMax: Int = 256 << 10
+
+    /// The results of `read` for several resources, by key, from one read and one lookup of their patients.
+    ///
+    /// It has only the resources that need no view and no tag, and none in a partitioned base. The caller reads the
+    /// others singly, which also reports any failure.
+    package func readAhead(_ names: ArraySlice<(type: String, id: String)>) async
+        -> [Bytes: SealedRecord]
+    {
+        let policy: PolicyCheck? = self.policy
+        var open: [Bytes] = []
+        for (type, id) in names.prefix(Self.readAheadMax)
+        where !isConfined(.read, type) && policy?.guards(type) != true {
+            open.append(KeptResource.key(type, id))
+        }
+        guard hasWholeViews, !open.isEmpty else { return [:] }
+        let keys: [Bytes] = open
+        let stored: [Record]? = try? await replica.withReader {
+            (reader: RecordReader) throws -> ([Record], bytes: Int) in
+            let marker: HoldMarker? = try HoldMarker(in: reader)
+            var (records, bytes): ([Record], Int) = ([], 0)
+            for key in keys where marker?.concerns(key) != true {
+                guard let record = try reader.record(key) else { continue }
+                bytes += record.value.count
+                guard bytes <= Self.readAheadBytesMax else { break }
+                records.append(record)
+            }
+            // The caller is charged for each record when it uses it.
+            return (records, 0)
+        }
+        let shown: [Record] = (stored ?? []).filter { policy?.mayWithhold($0) != true }
+        var sealed: [Bytes: SealedRecord] = [:]
+        for record in await withoutNotices(shown) {
+            sealed[record.key] = SealedRecord(record, for: self)
+        }
+        return sealed
+    }
+
     /// - Parameter version: a versionId.
     package func read(_ type: String, _ id: String, version: String) async throws(FHIRFailure)
         -> SealedRecord

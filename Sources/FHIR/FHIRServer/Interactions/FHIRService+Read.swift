@@ -12,8 +12,12 @@ extension FHIRService {
     func read(_ type: String, _ id: String, version: String? = nil, _ request: FHIRRequest)
         async throws(FHIRFailure) -> FHIRAnswer
     {
-        let record =
-            if let version { try await db.read(type, id, version: version) } else {
+        let record: SealedRecord =
+            if let version {
+                try await db.read(type, id, version: version)
+            } else if let known = request.readAhead?[KeptResource.key(type, id)] {
+                known
+            } else {
                 try await db.read(type, id)
             }
         return try await EventLoopExecutor.leave(

@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRDatabase
 import JSON
+import Primitives
 import RecordModel
 import ResourceLimits
 
@@ -62,37 +63,44 @@ extension FHIRService {
         let names = EntryNames(entries.compactMap { try? $0.get() }.filter(\.createsResource))
         var answers = [JSONValue](repeating: .null, count: entries.count)
         var spending = EntrySpending()
+        var reads: [(type: String, id: String)] = []
+        for case .success(let entry) in entries where entry.request.method == .get {
+            if case .instance(let type, let id) = entry.request.route { reads.append((type, id)) }
+        }
+        let readsAhead: Bool =
+            reads.count == entries.count && reads.count > limits.batchConcurrencyMax
         await withTaskGroup(of: EntryResult.self) { group in
-            var next = 0
-            while next < min(limits.batchConcurrencyMax, entries.count) {
-                let index = next
-                group.addTask { await batchEntry(entries[index], index, names) }
-                next += 1
-            }
-            while let done = await group.next() {
-                answers[done.index] = done.answer
-                spending.add(done)
-                guard next < entries.count else { continue }
-                let index = next
+            var ahead: [Bytes: SealedRecord]?
+            for index in entries.indices {
+                if index >= limits.batchConcurrencyMax, let done = await group.next() {
+                    answers[done.index] = done.answer
+                    spending.add(done)
+                }
                 let skipped: EntryResult? = spending.skipping(index, limits)
+                if readsAhead, skipped == nil, index % Database.readAheadMax == 0 {
+                    ahead = await db.readAhead(reads[index...])
+                }
+                let known: [Bytes: SealedRecord]? = ahead
                 group.addTask {
                     if let skipped {
                         skipped
                     } else {
-                        await batchEntry(entries[index], index, names)
+                        await batchEntry(entries[index], index, names, readAhead: known)
                     }
                 }
-                next += 1
             }
+            while let done = await group.next() { answers[done.index] = done.answer }
         }
         return answers
     }
 
     private func batchEntry(
-        _ parsed: Result<BundleEntry, FHIRFailure>, _ index: Int, _ names: EntryNames
+        _ parsed: Result<BundleEntry, FHIRFailure>, _ index: Int, _ names: EntryNames,
+        readAhead: [Bytes: SealedRecord]?
     ) async -> EntryResult {
         do throws(FHIRFailure) {
-            let entry = try parsed.get()
+            var entry: BundleEntry = try parsed.get()
+            entry.request.readAhead = readAhead
             try names.checkIndependent(entry)
             return await answer(entry, keptIn: MemoryCharge.current)
         } catch {
