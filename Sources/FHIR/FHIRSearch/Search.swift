@@ -263,7 +263,24 @@ package struct Search {
             descending ? a > b : a < b
         }
         var merged = Found()
-        for (number, (type, criteria)) in criteria.enumerated() {
+        // A page reports the holds and the damage that its search meets, also beyond its last match.
+        let narrows: Bool = criteria.count > 1 && view.hasPlainIndex && view.holdReads == nil
+        // A linked type may need a walk of a whole record, which the other types' matches can rule out.
+        let ordered: [(type: String, criteria: [Criterion])] =
+            narrows
+            ? criteria.filter { !RecordTypes.isLinked($0.type) }
+                + criteria.filter { RecordTypes.isLinked($0.type) } : criteria
+        for (number, (type, own)) in ordered.enumerated() {
+            var criteria: [Criterion] = own
+            if narrows, merged.hits.count == limit, let last = merged.hits.last {
+                var window: Range<VersionPosition> = view.allPositions.beyond(
+                    last.position, descending: !descending)
+                if let after { window = window.beyond(after, descending: descending) }
+                if own.allSatisfy({ $0.keys == nil }), try view.hasNone(type, in: window) {
+                    continue
+                }
+                criteria.append(.within(window))
+            }
             // Each type gets its share of the work, so that all of them make progress.
             let share = max(0, view.limits.workMax - view.work) / (self.criteria.count - number)
             let found = try view.find(

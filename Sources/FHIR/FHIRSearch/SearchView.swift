@@ -169,6 +169,9 @@ package final class SearchView {
     /// Whether the standard parameters are indexed for all resources.
     package var isIndexed: Bool { indexed != nil }
 
+    /// Whether its own index covers the whole base, and has no known flaw.
+    var hasPlainIndex: Bool { traits.isAllLocal && state == nil && isIndexed && flaws == nil }
+
     /// Makes every search examine all resources of its type, to check the index against.
     package func ignoreIndex() { indexed = nil }
 
@@ -276,15 +279,20 @@ package final class SearchView {
     }
 
     /// Disregards the confinement.
-    func hit(key: Bytes, inOwnPartition: Bool) throws -> Hit? {
+    func hit(key: Bytes, inOwnPartition: Bool, if isWanted: (VersionPosition) -> Bool) throws
+        -> Hit?
+    {
         if inOwnPartition, let home = partitions?.layout.directory(of: key), home.isFixed,
             home.partition != partitions?.own
         {
             return nil
         }
-        return try storedResource(key, at: inOwnPartition ? revision : nil).map {
-            Hit($0, in: self)
-        }
+        guard
+            let found = try countedRecord(
+                key, at: inOwnPartition ? revision : nil, isCandidate: false),
+            isWanted(found.position)
+        else { return nil }
+        return try parse(found.record, at: found.position).map { Hit($0, in: self) }
     }
 
     /// The resource, if it may stay in memory to be used again; otherwise it is read again then.

@@ -154,6 +154,101 @@ import Testing
         }
     }
 
+    private static func result(_ id: String, of patient: String) -> String {
+        "'resourceType':'Observation','id':'\(id)','subject':{'reference':'Patient/\(patient)'}"
+    }
+
+    @Test func aPageBeforeARecordsAttachmentsDoesNotWalkIt() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            let ids: [String] = (0..<30).map { "o\($0)" }
+            try await fhir.store("Patient/p\nPractitioner/d")
+            try await Self.store(ids.map { Self.result($0, of: "p") }, in: fhir)
+            try await fhir.store(
+                """
+                Bundle/b 'type':'collection'
+                Device/e 'patient':{'reference':'Patient/p'}
+                Flag/f 'subject':{'reference':'Patient/p'},'author':{'reference':'Practitioner/d'}
+                Observation/last 'subject':{'reference':'Patient/p'},'focus':[{'reference':'Bundle/b'}]
+                """)
+            let view: SearchView = try Self.view(of: fhir)
+            var search = Search(view, types: ["Binary", "Bundle", "Device", "Observation"])
+            search.restrict { (type: String) -> Criterion? in
+                let extent: PatientRecords.Extent =
+                    RecordTypes.attachments.contains(type) ? .whole : .filed
+                return view.patientRecords.criterion(extent, ["p"], of: type)
+            }
+            let page: Search.Page = try search.page(from: nil, count: 4, bytesMax: .max)
+            #expect(page.matches.map(\.key.id) == ["o0", "o1", "o2", "o3"])
+            #expect(view.plan.entries <= 8 && view.plan.resources <= 8, "\(view.plan)")
+            for count in [3, 16, 100] {
+                let found: String = try await fhir.ids("Patient/p/$everything?_count=\(count)")
+                #expect(
+                    found.replacing(" +d", with: "") == "p \(ids.joined(separator: " ")) b e f last"
+                )
+            }
+        }
+    }
+
+    @Test func aGroupsNumbersAreLookedUpOnlyIfAReferenceMayHaveOne() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            let ids: [String] = ["9990000018"] + (0..<9).map { "p\($0)" }
+            try await Self.store(ids.map { "'resourceType':'Patient','id':'\($0)'" }, in: fhir)
+            try await Self.store(ids.map { Self.result("o\($0)", of: $0) }, in: fhir)
+            func search() throws -> (matches: Int, resources: Int) {
+                let view: SearchView = try Self.view(of: fhir)
+                var members = Search(view, types: ["Observation"])
+                members.restrict { view.patientRecords.criterion(.direct, Set(ids), of: $0) }
+                let count: Int = try members.count()
+                return (count, view.plan.resources)
+            }
+            let literal: (matches: Int, resources: Int) = try search()
+            #expect(literal.matches == 10 && literal.resources == 0)
+            try await fhir.store(
+                "Observation/n 'subject':{'identifier':{'system':'https://fhir.nhs.uk/Id/nhs-number','value':'9990000018'}}"
+            )
+            let matches: Int = try search().matches
+            #expect(matches == 11)
+        }
+    }
+
+    @Test func aWalkThatKeepsPaceSavesSortingTheList() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            try await Self.store(Self.crowd(200).filter { $0.contains("'Observation'") }, in: fhir)
+            let view: SearchView = try Self.view(of: fhir)
+            var search = Search(view, types: ["Observation"])
+            _ = try search.add("status", "final")
+            _ = try search.add("_sort", "date")
+            let page: Search.Page = try search.page(from: nil, count: 19, bytesMax: .max)
+            let expected: [String] = (0..<19).map { "o\(2 * $0)" }
+            #expect(page.matches.map(\.key.id) == expected)
+            #expect(view.plan.entries <= 30, "\(view.plan)")
+        }
+    }
+
+    @Test func aBatchOfReadsSharesItsLookups() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            try await Self.store((0..<55).map { Self.result("o\($0)", of: "p\($0)") }, in: fhir)
+            try await Self.store([Self.result("tagged", of: "9990000018")], in: fhir)
+            try await fhir.store("Patient/9990000018 'meta':{'security':[{'code':'REDACTED'}]}")
+            let ids: [String] = ["tagged", "missing"] + (0..<55).map { "o\($0)" }
+            let entries: [JSONValue] = ids.map { (id: String) -> JSONValue in
+                ["request": ["method": "GET", "url": .string("Observation/\(id)")]]
+            }
+            let before: Int = fhir.service.reads
+            let reply: FHIRReply = try await fhir.post(
+                "", ["resourceType": "Bundle", "type": "batch", "entry": .array(entries)])
+            #expect(fhir.service.reads - before <= 12)
+            try #require(reply.entries.count == ids.count)
+            for (id, entry) in zip(ids, reply.entries) {
+                let single: FHIRReply = try await fhir.get("Observation/\(id)")
+                let shown: JSONValue? = entry["resource"] ?? entry["response"]?["status"]
+                let expected: JSONValue = single.status == 404 ? "404 Not Found" : single.body
+                #expect(shown == expected, "\(id)")
+            }
+            #expect(reply.entries[0]["resource"]?["meta"]?["tag"] != nil)
+        }
+    }
+
     @Test func aPageCostsWhatItReturns() async throws {
         let earlier = Mutex<[String: Cost]>([:])
         for size in Self.sizes {

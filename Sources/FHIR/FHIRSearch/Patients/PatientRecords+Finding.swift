@@ -12,6 +12,9 @@ extension PatientRecords {
     /// An attachment with more referrers is common material, such as a leaflet.
     private static let referrersMax = 100
     private static let linkTerms: TermRange = .prefix([Term.anyReference])
+    private static let attachmentPrefixes: [Bytes] = RecordTypes.attachments.map {
+        Bytes("\($0)/".utf8)
+    }
 
     package enum Extent: Sendable {
         /// The resources that refer to the patient themselves.
@@ -44,7 +47,8 @@ extension PatientRecords {
         var criterion = plain
         criterion.locate = { [unowned self] in
             var located = plain
-            if extent != .direct, RecordTypes.isLinked(type) {
+            let isDependent: Bool = type == "Binary" || type == "Provenance"
+            if extent == .whole ? RecordTypes.isLinked(type) : extent == .filed && isDependent {
                 located.keys = try candidates(of: type, for: ids)
             } else {
                 located.filters = try filters(of: type, for: ids)
@@ -75,7 +79,11 @@ extension PatientRecords {
                     let patient = LocalReference(type: "Patient", id: $0)
                     return base.isEmpty ? parser.relative(patient) : parser.local(patient)
                 })
-            let tests = [isSubject ? literal : literal.inexact, try numberTest(parser, ids)]
+            var tests: [ValueTest] = [isSubject ? literal : literal.inexact]
+            // Looking up the numbers takes several reads for each patient.
+            if try ids.count <= 1 || mayNameByNumber(parser) {
+                tests.append(try numberTest(parser, ids))
+            }
             return ValueTest.any(of: tests).filters ?? []
         }
         return try RecordTypes.subjects(of: type).flatMap { try filters($0, isSubject: true) }
@@ -101,7 +109,11 @@ extension PatientRecords {
         guard try view.mayHave(type) else { return [] }
         var keys = Set(try filed(under: id).map(\.key))
         if type == "Binary" || type == "Provenance" { keys.formUnion(try dependents(of: id)) }
-        if RecordTypes.shared.contains(type) { keys.formUnion(try namedKeys(of: id)) }
+        if RecordTypes.attachments.contains(type) {
+            keys.formUnion(try lentKeys(of: id))
+        } else if RecordTypes.shared.contains(type) {
+            keys.formUnion(try namedKeys(of: id))
+        }
         if type == "Binary" { keys.formUnion(try attachedBinaries(of: id)) }
         return keys.filter { $0.starts(with: prefix) }
     }
@@ -244,16 +256,9 @@ extension PatientRecords {
         if let known = try namedByPatient[id] ?? walkElsewhere(nil, id) { return known }
         func type(_ key: Bytes) -> String { ResourceKey(key)?.type ?? "" }
         let keys = try newest { view in
-            var named: Set<Bytes> = []
+            var named: Set<Bytes> = try lentKeys(of: id)
             var pending: Set<Bytes> = []
             for hit in try filed(under: id) { pending.formUnion(try targets(of: hit, in: view)) }
-            let attached = pending.filter { RecordTypes.attachments.contains(type($0)) }
-            for hit in try filed(under: id) where !attached.isEmpty {
-                let own = attached.intersection(try targets(of: hit, in: view))
-                if !own.isEmpty, try lendsAttachments(hit.resource(in: view).node, to: [id]) {
-                    named.formUnion(own)
-                }
-            }
             for key in try provenances(linkedTo: id) {
                 pending.formUnion(
                     try current(key).map { localTargets(in: $0.node.json) }?.map(\.key) ?? [])
@@ -278,6 +283,25 @@ extension PatientRecords {
             return named
         }
         namedByPatient[id] = keys
+        return keys
+    }
+
+    /// The attachments among `namedKeys`. No shared resource leads to one, so none is read.
+    private func lentKeys(of id: String) throws -> Set<Bytes> {
+        if let known: Set<Bytes> = lentByPatient[id] { return known }
+        let keys: Set<Bytes> = try newest { view in
+            var lent: Set<Bytes> = []
+            for hit in try filed(under: id) {
+                let own: [Bytes] = try targets(of: hit, in: view).filter { key in
+                    Self.attachmentPrefixes.contains { key.starts(with: $0) }
+                }
+                if !own.isEmpty, try lendsAttachments(hit.resource(in: view).node, to: [id]) {
+                    lent.formUnion(own)
+                }
+            }
+            return lent
+        }
+        lentByPatient[id] = keys
         return keys
     }
 

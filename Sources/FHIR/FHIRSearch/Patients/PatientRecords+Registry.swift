@@ -155,6 +155,16 @@ extension PatientRecords {
         }
     }
 
+    /// False if no indexed resource has a term of `filters(naming:)` for the parameter, whatever the numbers are.
+    func mayNameByNumber(_ parser: ValueParser) throws -> Bool {
+        // The lookup of a Patient also notices a review.
+        guard view.hasPlainIndex, view.settledMarker == nil, try !followsRegistry(),
+            try !hasURLs(parser)
+        else { return true }
+        return try view.reader.postings(in: .prefix(Term.make(parser.id, .identifier))).next()
+            != nil
+    }
+
     /// Most parameters have no absolute reference, and one seek then saves several for each patient.
     private func hasURLs(_ parser: ValueParser) throws -> Bool {
         if let known = hasURLsByParameter[parser.id] { return known }

@@ -27,6 +27,7 @@ package final class PatientRecords {
     var numbersByPatient: [String: Set<String>] = .init()
     var filedByPatient: [String: [Hit]] = .init()
     var namedByPatient: [String: Set<Bytes>] = .init()
+    var lentByPatient: [String: Set<Bytes>] = .init()
     var attachedByPatient: [String: Set<Bytes>] = .init()
     var dependentsByPatient: [String: Set<Bytes>] = .init()
     var erasedLinksByPatients: [Set<String>?: Set<Bytes>] = .init()

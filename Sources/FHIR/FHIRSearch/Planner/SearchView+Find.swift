@@ -109,6 +109,17 @@ extension SearchView {
         return found
     }
 
+    /// Whether the caller can see no resource of a type in a window. It needs `hasPlainIndex`.
+    func hasNone(_ type: String, in window: Range<VersionPosition>) throws -> Bool {
+        if hides(type) { return true }
+        let others: [Hit] = try unindexedWithoutOutline(prefix: Bytes("\(type)/".utf8))
+        if others.contains(where: { window.contains($0.position) }) { return false }
+        try chargeSeek()
+        let cursor: TermCursor = try reader.postings(
+            of: Term.all(of: type), in: window.clamped(to: positions), descending: false)
+        return cursor.head == nil
+    }
+
     /// All matches. The search is refused as soon as it is clear that they are too many.
     package func findAll(_ type: String, _ criteria: [Criterion]) throws -> [Hit] {
         var hits: [Hit] = []
@@ -229,9 +240,12 @@ extension SearchView {
         if keys != nil || !isIndexed { plan.note(keys != nil ? "keys" : "unindexed", on: type) }
         if keys == nil { try watch(selection) }
         let foreignWindow = selection.foreignWindow
+        func isInWindow(_ position: VersionPosition) -> Bool {
+            window.contains(position) || foreignWindow?.contains(position) == true
+        }
         var examined =
             try keys?.filter { $0.starts(with: prefix) }.compactMap {
-                try hit(key: $0, inOwnPartition: foreignWindow == nil)
+                try hit(key: $0, inOwnPartition: foreignWindow == nil, if: isInWindow)
             } ?? selection.unindexed
             ?? unindexed(prefix: prefix, having: criteria.flatMap(\.clauses))
         if keys == nil, foreignWindow?.isEmpty == false {
@@ -241,9 +255,7 @@ extension SearchView {
             else { throw Self.tooManyForeign }
             examined += foreign
         }
-        var others = examined.filter {
-            window.contains($0.position) || foreignWindow?.contains($0.position) == true
-        }.sorted {
+        var others = examined.filter { isInWindow($0.position) }.sorted {
             precedes($0.position, $1.position)
         }[...]
         /// Passes the resources that are not in the index, up to a position.
@@ -267,25 +279,23 @@ extension SearchView {
                 && criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }
             var candidates = Candidates(self, selection, descending: descending, streams: streams)
             let exclusion = Exclusion(self, selection, descending: descending)
-            // A search that rejects many candidates may be reading the whole type.
-            var (entries, misses): (EntryScan?, Int) = (nil, 0)
+            // Where a search reads many entries, they often lie close together.
+            var (entries, entryCount): (EntryScan?, Int) = (nil, 0)
             while let position = try candidates.next() {
                 guard try others.isEmpty || passOthers(before: position) else { return nil }
                 if isExact, candidates.passesFilters, let onProvenMatch {
                     guard onProvenMatch(position) else { return nil }
                 } else if try exclusion?.contains(position) != true {
+                    entryCount += 1
+                    if entryCount == 2 + limits.probeRows / 4, !descending {
+                        entries = EntryScan(try reader)
+                    }
                     if let hit = try hit(at: position, criteria, isCounting: isCounting, entries) {
                         guard try body(hit) else { return nil }
-                    } else {
-                        misses += 1
-                        if misses == 1 + limits.probeRows / 4, !descending {
-                            entries = EntryScan(try reader)
-                        }
+                    } else if work < min(workMax ?? .max, limits.workMax) / 4 {
                         // Rows save disk reads but count as work, so they must not use up the limit.
-                        if work < min(workMax ?? .max, limits.workMax) / 4 {
-                            try candidates.noteMiss()
-                            try exclusion?.noteMiss(at: position)
-                        }
+                        try candidates.noteMiss()
+                        try exclusion?.noteMiss(at: position)
                     }
                 }
                 // The position goes into a page token, so it must not be that of a hidden resource.

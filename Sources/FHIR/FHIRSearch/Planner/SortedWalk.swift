@@ -28,9 +28,11 @@ extension SearchView {
 
         var candidates = Candidates(self, selection, descending: false, streams: true)
         var walk = SortedWalk(self, selection, parameter, ranking)
+        var walkWork: Int = 0
         func walkEnds(within units: Int) throws -> Bool {
-            let end = work + units
-            while work < end {
+            let start: Int = work
+            defer { walkWork += work - start }
+            while work < start + units {
                 if try walk.step() {
                     plan.note("index-order", on: type)
                     return true
@@ -49,7 +51,12 @@ extension SearchView {
             if try walkEnds(within: max(limits.probeRows, work - began)) { return }
         }
         walk.isListComplete = true
-        // The end of this plan is in sight, so the walk gets only a fifth of the work.
+        // The walk goes on alone while its pace promises to fill the page for less than the list's entries cost.
+        let listWork: Int = min(walk.listed.count * SearchLimits.entryWork, limits.workMax / 4)
+        while walkWork < listWork * min(walk.passed.count, ranking.limit) / ranking.limit {
+            if try walkEnds(within: limits.probeRows) { return }
+        }
+        // The end of the list is in sight, so the walk gets only a fifth of the work.
         var began = work
         for position in walk.listed where !ranking.contains(position) {
             if let hit = try hit(at: position, selection.criteria) { try ranking.add(hit) }
@@ -76,7 +83,7 @@ private struct SortedWalk {
     private var isOrdered = false
     private var postings: TermCursor?
     /// The matches that the walk has reached, whichever plan ranked them.
-    private var passed: Set<VersionPosition> = []
+    private(set) var passed: Set<VersionPosition> = []
     private var passedInTerm = 0
     /// The candidates that the other plan has found so far, in ascending order.
     var listed: [VersionPosition] = []
