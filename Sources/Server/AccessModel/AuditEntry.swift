@@ -103,7 +103,10 @@ package struct AuditEntry: Hashable, Sendable {
 
     /// - Parameter withUses: false is for an index. It leaves the uses in `detail`, and skips the address, the
     ///   request ID and the outcome.
-    package init(decoding reader: inout ByteReader, withUses: Bool = true) throws(DecodingFailure) {
+    /// - Parameter defersUses: leaves only the uses, for a later `takeUsesFromDetail`.
+    package init(decoding reader: inout ByteReader, withUses: Bool = true, defersUses: Bool = false)
+        throws(DecodingFailure)
+    {
         func text(_ field: StaticStringName, isWanted: Bool = true) throws(DecodingFailure)
             -> String
         {
@@ -132,7 +135,7 @@ package struct AuditEntry: Hashable, Sendable {
         }
         patients = try reader.readStrings("patients")
         count = try reader.readVarint("count")
-        if withUses { takeUsesFromDetail() }
+        if withUses, !defersUses { takeUsesFromDetail() }
     }
 }
 

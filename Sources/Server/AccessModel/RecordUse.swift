@@ -154,7 +154,7 @@ extension AuditEntry {
     }
 
     /// A malformed word stays in the detail, where an auditor sees it.
-    mutating func takeUsesFromDetail() {
+    package mutating func takeUsesFromDetail() {
         guard detail.utf8.starts(with: Self.usesLabel.utf8), isAboutResources else { return }
         let text = Bytes(detail.utf8).dropFirst(Self.usesLabel.utf8.count)
         let word = text.prefix { $0 != 0x20 }

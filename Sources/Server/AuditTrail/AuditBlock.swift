@@ -113,12 +113,15 @@ package struct AuditBlock: Sendable {
 
     package var encoded: Bytes { checkpoint.encoded + encodedEntries }
 
-    /// - Parameter withUses: as in `AuditEntry.init(decoding:withUses:)`. An `AuditIndex` does not need them.
-    package func entries(withUses: Bool = true) throws(DecodingFailure) -> [AuditEntry] {
+    /// The parameters are those of `AuditEntry.init(decoding:)`.
+    package func entries(withUses: Bool = true, defersUses: Bool = false) throws(DecodingFailure)
+        -> [AuditEntry]
+    {
         var reader = ByteReader(encodedEntries)
         var entries: [AuditEntry] = []
         while reader.remaining > 0 {
-            entries.append(try AuditEntry(decoding: &reader, withUses: withUses))
+            entries.append(
+                try AuditEntry(decoding: &reader, withUses: withUses, defersUses: defersUses))
         }
         return entries
     }

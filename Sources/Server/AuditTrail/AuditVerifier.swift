@@ -20,6 +20,8 @@ package struct AuditVerifier {
     package private(set) var first: AuditCheckpoint?
     package private(set) var last: AuditCheckpoint?
     package private(set) var entryCount = 0
+    /// As in `AuditEntry.init(decoding:)`. The uses are most of the work of decoding a large entry.
+    package var defersUses: Bool = false
     /// Without signers, the first block's signer is trusted.
     private var trust: SignerTrust
     /// Each is reported once.
@@ -49,7 +51,7 @@ package struct AuditVerifier {
     /// - Parameter floor: the chain's last trimmed block, as it was before the anchors were read.
     func forMemberChain(_ anchors: [AuditAnchor], floor: UInt64) -> AuditVerifier {
         var chain = AuditVerifier(signers: [], mayStartAnywhere: mayStartAnywhere)
-        chain.trust = trust
+        (chain.trust, chain.defersUses) = (trust, defersUses)
         chain.anchored = Dictionary(anchors.map { ($0.sequence, $0.hash) }) { first, _ in first }
         if mayStartAnywhere { chain.copiedFrom = anchors.last?.copiedFrom ?? 0 }
         if floor > anchors.map(\.floor).max() ?? 0 { chain.unexplainedFloor = floor }
@@ -170,7 +172,7 @@ package struct AuditVerifier {
         AuditCheckpoint, [AuditEntry]
     )? {
         let checkpoint = block.checkpoint
-        guard let entries = try? block.entries() else {
+        guard let entries = try? block.entries(defersUses: defersUses) else {
             report(.altered, "the entries of block \(checkpoint.sequence) cannot be decoded")
             return nil
         }

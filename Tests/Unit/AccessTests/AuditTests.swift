@@ -44,6 +44,25 @@ import Testing
         return verifier.problems.map(\.kind)
     }
 
+    @Test func deferredUsesGiveTheSameEntry() throws {
+        var entry = AuditEntry(.read, actor: "nurse", operation: "FHIR/read", keyspace: .fhir)
+        var use = RecordUse(.read, version: Revision(7))
+        use.patients = ["p"]
+        (entry.keys, entry.patients) = ([.key(bytes("Flag/f"))], ["p"])
+        (entry.uses, entry.outcome) = ([bytes("Flag/f"): use], "200")
+        var writer = ByteWriter()
+        entry.encode(into: &writer)
+        let block = try AuditBlock(
+            entries: writer.bytes, count: 1, after: nil, cluster: 1, member: 2, key: key)
+        var verifier = AuditVerifier(signers: [key.signer], mayStartAnywhere: false)
+        verifier.defersUses = true
+        let added: [AuditEntry]? = try verifier.add(block.encoded)?.1
+        var deferred: AuditEntry = try #require(added?.first)
+        #expect(deferred.uses.isEmpty && !deferred.mayLackPatients)
+        deferred.takeUsesFromDetail()
+        #expect(deferred == entry)
+    }
+
     @Test func anIntactLogVerifiesEvenWithARepeatedBlock() throws {
         let blocks = try chain(4)
         #expect(

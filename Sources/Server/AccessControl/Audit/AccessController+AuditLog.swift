@@ -40,14 +40,21 @@ extension AccessController {
                 placements.map { ($0.keyspace.whole, $0.startRevision) }
             ) { first, _ in first }
             let key = try await ClusterKey.audit.read(.linearizable, from: store)?.key()
-            let verifier = AuditVerifier(
+            var verifier = AuditVerifier(
                 signers: key.map { [$0.signer] } ?? [], mayStartAnywhere: false)
+            verifier.defersUses = true
             var reading = AuditReading(verifier, selecting: try AuditSelection(filter)) {
                 block, entries in
                 guard blocks.insert(block.batch).inserted else { return true }
                 let name: String = Hex.encode(Bytes(block.entriesHash.prefix(12)))
-                for (index, entry) in entries.enumerated()
-                where entry.time.microseconds >= starts[entry.keyspace.whole] ?? 0 {
+                for (index, stored) in entries.enumerated()
+                where stored.time.microseconds >= starts[stored.keyspace.whole] ?? 0 {
+                    // Most entries of a block are other patients', and tell the survey nothing.
+                    guard filter.patient?.matches(stored) != false || stored.mayLackPatients else {
+                        continue
+                    }
+                    var entry: AuditEntry = stored
+                    entry.takeUsesFromDetail()
                     survey.add(entry, filter)
                     guard filter.matches(entry) else { continue }
                     let logged = LoggedEntry(entry, id: "\(name)-\(index)", member: block.member)
