@@ -9,9 +9,9 @@ package struct MetricSet: Hashable, Sendable {
 
     /// Samples that are not finite are left out, so a rule treats them as missing.
     package init(parsing text: String) throws(Unavailable) {
-        let lines = text.utf8.split(separator: 0x0A, omittingEmptySubsequences: false)
+        let lines = Array(text.utf8).split(separator: 0x0A, omittingEmptySubsequences: false)
         for (index, bytes) in lines.enumerated() {
-            var line = Array(bytes).drop(while: Self.isBlank)
+            var line = bytes.drop(while: Self.isBlank)
             guard let first = line.first, first != UInt8(ascii: "#") else { continue }
             let name = Self.take(&line) { !Self.isBlank($0) && $0 != UInt8(ascii: "{") }
             guard !name.isEmpty, let labels = Self.labels(&line),
