@@ -69,7 +69,7 @@ with_compilers() {
     mkdir -p "$PRODUCTS/precompiled"
     rm -f "$PRODUCTS/precompiled"/*.pch
     # The driver looks for the toolchain's libraries beside the frontend.
-    install -C -D -t "$place/bin" "$SPINE_COMPILERS"/{swift-frontend,clang,timed.sh} || return
+    install -C -D -t "$place/bin" "$SPINE_COMPILERS"/{swift-frontend,clang,timed.sh,hot-functions.txt} || return
     ln -sfn "$SPINE_TOOLCHAIN/lib" "$place/lib" || return
     local -x SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" SWIFT_DRIVER_CLANG_EXEC="$place/bin/clang"
     # The driver would otherwise parse each module a second time for its interface, which no other job waits for.

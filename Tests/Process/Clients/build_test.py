@@ -152,13 +152,16 @@ def test_a_later_build_leaves_what_cpp_objects_depend_on(checkout):
 
 
 @pytest.mark.parametrize(("configuration", "program", "runtime"), [
-    ("quick", "spined", "swift_static"), ("release", "spinectl", "swift_static"), ("quick", "tests.xctest", "swift"), ("debug", "spined", "swift")])
-def test_the_runtime_that_a_program_links(checkout, configuration, program, runtime):
+    ("quick", "spined", "swift_static"), ("release", "spinectl", "swift_static"), ("release", "spined", "swift_static"),
+    ("quick", "tests.xctest", "swift"), ("debug", "spined", "swift")])
+def test_the_runtime_and_the_order_that_a_program_links(checkout, configuration, program, runtime):
     (checkout.root / "toolchain/bin/clang").symlink_to(shutil.which("echo"))
     (checkout.root / "toolchain/lib/swift_static").mkdir(parents=True)
     link = f'"$SWIFT_DRIVER_CLANG_EXEC" "$ROOT/.build/compilers/lib/swift/linux/swiftrt.o" -o "$SPINE_PRODUCTS/{program}"'
-    assert checkout.run(f"configure {configuration}; with_compilers {configuration} sh -c '{link}'").startswith(
-        f"{checkout.root}/toolchain/lib/{runtime}/linux/swiftrt.o ")
+    words = checkout.run(f"configure {configuration}; with_compilers {configuration} sh -c '{link}'")
+    assert words.startswith(f"{checkout.root}/toolchain/lib/{runtime}/linux/swiftrt.o ")
+    orders = [Path(word.partition("=")[2]).read_bytes() for word in words.split() if word.startswith("-Wl,--symbol-ordering-file=")]
+    assert orders == [(CLUSTER / "compilers/hot-functions.txt").read_bytes()] * ((configuration, program) == ("release", "spined"))
 
 
 def test_levels_name_real_modules(binaries):
