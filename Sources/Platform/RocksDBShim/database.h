@@ -19,7 +19,7 @@
 #include <memory>
 #include <mutex>
 #include <shared_mutex>
-#include <unordered_set>
+#include <vector>
 
 /// Keeps the first background error, and forbids RocksDB to recover from it: left alone it resumes
 /// some seconds after a full disk has room again, and after an error that it calls soft it never
@@ -65,11 +65,37 @@ class WriteGate {
     std::shared_mutex mutex_;
 };
 
+/// A set of handles that seldom allocates. Each handle keeps its index in `open_index`.
+template <typename Handle>
+class OpenHandles {
+   public:
+    void insert(Handle *handle) {
+        handle->open_index = handles_.size();
+        handles_.push_back(handle);
+    }
+
+    /// Does nothing if `clear` has removed the handle.
+    void erase(Handle *handle) {
+        const size_t index = handle->open_index;
+        if (index >= handles_.size() || handles_[index] != handle) return;
+        handles_[index] = handles_.back();
+        handles_[index]->open_index = index;
+        handles_.pop_back();
+    }
+
+    void clear() { handles_.clear(); }
+    auto begin() const { return handles_.begin(); }
+    auto end() const { return handles_.end(); }
+
+   private:
+    std::vector<Handle *> handles_;
+};
+
 /// Open views and iterators, which `close` must release.
 struct Readers {
     std::mutex mutex;
-    std::unordered_set<rocksdb_shim_view *> views;
-    std::unordered_set<rocksdb_shim_iterator *> iterators;
+    OpenHandles<rocksdb_shim_view> views;
+    OpenHandles<rocksdb_shim_iterator> iterators;
 };
 
 struct rocksdb_shim_db {

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <new>
+#include <string_view>
 
 using memtable::Key;
 using memtable::Link;
@@ -24,6 +25,18 @@ char *allocate_in_arena(Arena *arena, size_t bytes, size_t huge_page_bytes, Logg
     "_ZN7rocksdb5Arena15AllocateAlignedEmmPNS_6LoggerE");
 
 namespace {
+
+/// The announced keys that this thread has not inserted yet.
+thread_local std::string_view upcoming;
+
+/// Removes the first of some `UpcomingKeys`, and returns it as an internal key.
+Slice take_key(std::string_view &keys) {
+    uint32_t count;
+    memcpy(&count, keys.data(), sizeof count);
+    const Slice key(keys.data() + sizeof count, count);
+    keys.remove_prefix(sizeof count + count);
+    return key;
+}
 
 /// What all memtables of a database share.
 struct Setup {
@@ -98,6 +111,10 @@ class Memtable final : public MemTableRep {
     static constexpr uint32_t levels_max = 24;
     /// The smallest rows take about 100 bytes, and then have six bits each.
     static constexpr size_t bytes_per_filter_word = 1024;
+    /// Keys that `plan` searches for together. A processor overlaps about this many cache misses.
+    static constexpr size_t planned_max = 16;
+    /// Fewer keys are searched for one by one.
+    static constexpr size_t planned_min = 6;
 
     /// A node on the way to a key.
     struct Step {
@@ -161,15 +178,18 @@ class Memtable final : public MemTableRep {
         return nullptr;
     }
 
-    /// Whether a key comes right behind the row written last, and its leaf has room: then it needs no search.
-    /// So it is with the rows of a table that is only added to.
-    bool follows_newest(const Key &key) const {
-        if (!newest_.node || newest_.node->count() == Node::capacity) return false;
-        const Link *row = newest_.node->row(newest_.place);
+    static bool has_room(const Step &step) { return step.node && step.node->count() < Node::capacity; }
+
+    /// Whether the key belongs at a place of a leaf, behind one of its rows, and the leaf has room.
+    bool fits(const Step &step, const Key &key) const {
+        if (!has_room(step) || step.place == 0 || step.place > step.node->count()) return false;
+        const Link *row = step.node->row(step.place - 1);
         const Link *next = row->next.get();
         return row->key().precedes(key) && (next == &end_ || key.precedes(next->key()));
     }
 
+    void plan(std::string_view keys);
+    Step shortcut(const Key &key);
     void search(const Key &key, Step *path) const;
     void add(const Step *step, void *entry);
 
@@ -178,9 +198,68 @@ class Memtable final : public MemTableRep {
     memtable::KeyFilter filter_;
     Link end_;
     Shared<Node *> root_;
-    /// Where the row written last stands; no node: it is not known. The writer's own.
-    Step newest_{nullptr, 0};
+
+    // The rest is the writer's own.
+
+    /// The place behind the row written last; no node: it is not known.
+    Step after_newest_{nullptr, 0};
+    /// The places that the next keys had when `plan` searched for them.
+    Step planned_[planned_max];
+    size_t planned_count_ = 0, next_planned_ = 0;
 };
+
+/// Searches for the first of some `UpcomingKeys` in lockstep. Each pass fetches what the next one reads.
+void Memtable::plan(std::string_view keys) {
+    Slice wanted[planned_max];
+    size_t count = 0;
+    while (count < planned_max && !keys.empty()) wanted[count++] = take_key(keys);
+    if (count < planned_min) return;
+    planned_count_ = count;
+    next_planned_ = 0;
+
+    Node *root = root_.get();
+    for (size_t i = 0; i < count; ++i) planned_[i].node = root;
+    Node::Candidates found[planned_max];
+    for (uint32_t level = root->level; level > 0; --level) {
+        for (size_t i = 0; i < count; ++i) {
+            const Node *node = planned_[i].node;
+            found[i] = node->candidates(Key(wanted[i]));
+            if (found[i].any()) __builtin_prefetch(&node->child(found[i].nearest)->first);
+        }
+        for (size_t i = 0; i < count; ++i) {
+            if (found[i].any()) planned_[i].node->child(found[i].nearest)->first->fetch();
+        }
+        for (size_t i = 0; i < count; ++i) {
+            Node *&node = planned_[i].node;
+            node = node->child(node->place(Key(wanted[i]), found[i]) - 1);
+            if (i == 0 || node != planned_[i - 1].node) node->fetch();
+        }
+    }
+    for (size_t i = 0; i < count; ++i) {
+        found[i] = planned_[i].node->candidates(Key(wanted[i]));
+        if (found[i].any()) planned_[i].node->fetch_row(found[i].nearest);
+    }
+    for (size_t i = 0; i < count; ++i) {
+        auto &[leaf, place] = planned_[i];
+        place = leaf->place(Key(wanted[i]), found[i]);
+        if (place > 0) leaf->fetch_row(place - 1);
+        leaf->fetch_row(place);
+    }
+}
+
+/// Returns a step that `fits` the key, or one without a node. Call it once for each inserted key.
+Memtable::Step Memtable::shortcut(const Key &key) {
+    // In a table that is only added to, each row follows the one before. A full leaf does not end such a run.
+    const bool follows = fits(after_newest_, key);
+    if (!follows && has_room(after_newest_) && next_planned_ == planned_count_) plan(upcoming);
+    if (!upcoming.empty()) take_key(upcoming);
+    Step step = next_planned_ < planned_count_ ? planned_[next_planned_++] : Step{nullptr, 0};
+    if (follows) return after_newest_;
+    if (!step.node || fits(step, key)) return step;
+    // An earlier key of the batch may have moved the leaf's rows.
+    step.place = step.node->place(key);
+    return fits(step, key) ? step : Step{nullptr, 0};
+}
 
 /// Fills in the steps to a key, by level.
 void Memtable::search(const Key &key, Step *path) const {
@@ -204,12 +283,9 @@ bool Memtable::InsertKey(KeyHandle handle) {
     filter_.fetch(hash);
     if (lookups_) lookups_->note_write(hash, key.sequence());
     Step path[levels_max];
-    if (follows_newest(key)) {
-        // The leaf will not be split: nobody asks for the steps above it.
-        path[0] = Step{newest_.node, newest_.place + 1};
-    } else {
-        search(key, path);
-    }
+    // A shortcut's leaf will not be split, so the steps above it are not needed.
+    path[0] = shortcut(key);
+    if (!path[0].node) search(key, path);
 
     // Its own tree does not mislead the writer.
     const auto [leaf, place] = path[0];
@@ -220,7 +296,7 @@ bool Memtable::InsertKey(KeyHandle handle) {
     link->next.set(after);
     before->next.set(link);
     after->previous.set(link);
-    newest_ = leaf->count() < Node::capacity ? path[0] : Step{nullptr, 0};
+    after_newest_ = has_room(path[0]) ? Step{leaf, place + 1} : Step{nullptr, 0};
     add(path, link);
     filter_.add(hash);
     return true;
@@ -351,6 +427,19 @@ class MemtableFactory final : public rocksdb::MemTableRepFactory {
 };
 
 }  // namespace
+
+void UpcomingKeys::add(const Slice &key) {
+    const size_t start = keys_.size();
+    if (start > bytes_max) return;
+    const uint32_t count = uint32_t(key.size() + sizeof(uint64_t));
+    keys_.resize(start + sizeof count + count, '\xFF');
+    memcpy(&keys_[start], &count, sizeof count);
+    memcpy(&keys_[start + sizeof count], key.data(), key.size());
+}
+
+UpcomingKeys::Announcement::Announcement(const UpcomingKeys &keys) { upcoming = keys.keys_; }
+
+UpcomingKeys::Announcement::~Announcement() { upcoming = {}; }
 
 std::shared_ptr<rocksdb::MemTableRepFactory> make_memtable_factory(
     const rocksdb::Options &options, std::shared_ptr<LookupCache> lookups) {

@@ -111,6 +111,8 @@ inline Slice internal_key(const char *row) {
     }
 }
 
+constexpr size_t cache_line_bytes = 64;
+
 /// Stands before the bytes of a row in memory. Rows form a ring, closed by a link without a row.
 struct Link {
     Shared<Link *> next{this};
@@ -119,6 +121,12 @@ struct Link {
     char *row() { return reinterpret_cast<char *>(this + 1); }
     const char *row() const { return reinterpret_cast<const char *>(this + 1); }
     Key key() const { return Key(internal_key(row())); }
+
+    /// Has the processor fetch the link and the start of its key, which seldom fit in one cache line.
+    void fetch() const {
+        __builtin_prefetch(this);
+        __builtin_prefetch(reinterpret_cast<const char *>(this) + cache_line_bytes);
+    }
 };
 
 /// A node of the tree: neighbouring rows if it is a leaf, else neighbouring nodes.
@@ -151,24 +159,39 @@ class Node {
 
     /// Has the processor fetch the whole node at once: `place` would wait for one part of it after the other.
     void fetch() const {
-        constexpr size_t line = 64;
         const char *bytes = reinterpret_cast<const char *>(this);
-        for (size_t offset = 0; offset < sizeof(Node); offset += line) {
+        for (size_t offset = 0; offset < sizeof(Node); offset += cache_line_bytes) {
             __builtin_prefetch(bytes + offset);
         }
     }
 
     /// Has it fetch the row at a leaf's place, if there is one.
     void fetch_row(uint32_t place) const {
-        if (place < count()) __builtin_prefetch(row(place));
+        if (place < count()) row(place)->fetch();
     }
+
+    /// The entries that their digits do not tell from a key. Without any, `low` is the key's place.
+    struct Candidates {
+        uint32_t low, high;
+        /// The one that shares most bits with the key.
+        uint32_t nearest;
+
+        bool any() const { return low < high; }
+    };
 
     /// How many of the entries begin before the key; a branch's first one always does.
     uint32_t place(const Key &key) const {
+        const Candidates found = candidates(key);
+        if (level > 0 && found.any()) child(found.nearest)->fetch();
+        return place(key, found);
+    }
+
+    /// The first half of `place`, which reads only this node.
+    Candidates candidates(const Key &key) const {
         uint32_t low = level == 0 ? 0 : 1;
         const uint32_t end = count();
         const uint32_t common = common_.get();
-        if (common == unknown) return place_among(low, end, key);
+        if (common == unknown) return candidates_among(low, end, key);
         const uint64_t digits = key.digits(common);
         for (uint32_t high = end; low < high;) {
             const uint32_t middle = (low + high) / 2;
@@ -180,7 +203,23 @@ class Node {
         }
         uint32_t high = low;
         while (high < end && digits_[high].get() == digits) ++high;
-        return place_among(low, high, key);
+        return candidates_among(low, high, key);
+    }
+
+    /// The second half, which reads the first key of the nearest candidate.
+    uint32_t place(const Key &key, const Candidates &found) const {
+        if (!found.any()) return found.low;
+        uint32_t nearest = found.nearest;
+        const uint32_t difference = first_difference(key, first_of(entry(nearest))->key());
+        if (difference == no_bit) return nearest;
+        // The key is on one side of all entries that share that bit with the nearest.
+        if (key.bit(difference)) {
+            do ++nearest;
+            while (nearest < found.high && forks_[nearest].get() > difference);
+        } else {
+            while (nearest > found.low && forks_[nearest].get() > difference) --nearest;
+        }
+        return nearest;
     }
 
     /// There must be room.
@@ -221,11 +260,10 @@ class Node {
         return first_difference(first_of(this->entry(place - 1))->key(), first_of(entry)->key());
     }
 
-    /// As `place`, among entries that their digits do not tell apart. Each key that it reads is a cache miss, so it
-    /// reads only one: `forks_` are a Patricia trie, which leads to the entry that shares most bits with the key
-    /// (Ferguson, "Bit-Tree: A Data Structure for Fast File Processing", 1992).
-    uint32_t place_among(uint32_t low, uint32_t high, const Key &key) const {
-        if (low >= high) return low;
+    /// Each key that a search reads is a cache miss, so it reads only one: `forks_` are a Patricia trie, which leads
+    /// to the entry that shares most bits with the key (Ferguson, "Bit-Tree: A Data Structure for Fast File
+    /// Processing", 1992).
+    Candidates candidates_among(uint32_t low, uint32_t high, const Key &key) const {
         uint32_t nearest = low;
         // Forks after this bit are in a subtree that the key does not enter.
         uint32_t passed = no_bit;
@@ -239,17 +277,7 @@ class Node {
                 passed = fork;
             }
         }
-        if (level > 0) child(nearest)->fetch();
-        const uint32_t difference = first_difference(key, first_of(entry(nearest))->key());
-        if (difference == no_bit) return nearest;
-        // The key is on one side of all entries that share that bit with the nearest.
-        if (key.bit(difference)) {
-            do ++nearest;
-            while (nearest < high && forks_[nearest].get() > difference);
-        } else {
-            while (nearest > low && forks_[nearest].get() > difference) --nearest;
-        }
-        return nearest;
+        return Candidates{low, high, nearest};
     }
 
     void set(uint32_t place, void *entry, uint64_t digits, uint32_t fork) {

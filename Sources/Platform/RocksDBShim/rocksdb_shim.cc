@@ -7,6 +7,7 @@
 #include "file_encryption.h"
 #include "file_room.h"
 #include "guarded_files.h"
+#include "memtable.h"
 #include "page_cache_files.h"
 #include "table_layout.h"
 
@@ -72,6 +73,7 @@ Status make_directory(rocksdb::Env *env, const std::string &path) {
 
 struct rocksdb_shim_batch {
     rocksdb::WriteBatch batch;
+    UpcomingKeys keys;
 };
 
 extern "C" {
@@ -178,7 +180,7 @@ void rocksdb_shim_db_free(rocksdb_shim_db *db) {
 }
 
 rocksdb_shim_batch *rocksdb_shim_batch_new(size_t reserved_bytes) {
-    return new rocksdb_shim_batch{rocksdb::WriteBatch(reserved_bytes)};
+    return new rocksdb_shim_batch{rocksdb::WriteBatch(reserved_bytes), UpcomingKeys(reserved_bytes)};
 }
 
 // A batch without a size limit, a save point or protection bytes cannot refuse these.
@@ -187,10 +189,12 @@ void rocksdb_shim_batch_put(
     rocksdb_shim_batch *batch, const void *key, size_t key_count, const void *value,
     size_t value_count) {
     (void)batch->batch.Put(slice(key, key_count), slice(value, value_count));
+    batch->keys.add(slice(key, key_count));
 }
 
 void rocksdb_shim_batch_delete(rocksdb_shim_batch *batch, const void *key, size_t key_count) {
     (void)batch->batch.Delete(slice(key, key_count));
+    batch->keys.add(slice(key, key_count));
 }
 
 void rocksdb_shim_batch_delete_range(
@@ -213,6 +217,7 @@ rocksdb_shim_status rocksdb_shim_write(rocksdb_shim_db *db, rocksdb_shim_batch *
     const auto lock = db->writes.share();
     std::optional<LookupCache::RangeChange> change;
     if (batch->batch.HasDeleteRange()) change.emplace(*db->lookups);
+    const UpcomingKeys::Announcement announcement(batch->keys);
     return make_status(db->db->Write(options, &batch->batch));
 }
 

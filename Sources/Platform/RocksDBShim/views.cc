@@ -24,12 +24,16 @@ struct rocksdb_shim_view {
     /// Iterators that a `MemoryOnly` attempt has finished with, or null. Giving one new bounds costs far less than
     /// making one. Other reads leave none: a view may last for hours, and an iterator pins memtables and tables.
     std::array<std::atomic<rocksdb_shim_iterator *>, 4> spares{};
+    /// Guarded by the mutex of `readers`.
+    size_t open_index = 0;
 
     MaskList masks() const { return owner->masks.of(epoch, snapshot->GetSequenceNumber()); }
 };
 
 struct rocksdb_shim_iterator {
     Readers *readers;
+    /// Guarded by the mutex of `readers`.
+    size_t open_index = 0;
     /// The view that takes it as a spare, which outlives it; null if it is not to be reused.
     rocksdb_shim_view *lender = nullptr;
     /// False until the first move after it got its bounds.
