@@ -45,6 +45,8 @@ struct Leadership: Sendable {
 
     struct NarrowRound: Sendable {
         var sentAt: MonotonicTime?
+        /// It went to a companion, so its response does not show which followers are prompt.
+        var isDiverted: Bool
     }
 
     struct ZoneWait: Hashable, Sendable {

@@ -74,19 +74,25 @@ extension RaftGroup {
     /// A linearizable read wants its index. The token ends once, in `readsReady` or `readsRefused`,
     /// of this call or a later one.
     ///
-    /// - Parameter now: this node's monotonic clock; without it no leader lease is used.
-    package mutating func readRequested(_ token: UInt64, now: MonotonicTime? = nil) -> Effects {
-        readsRequested([token], now: now)
+    /// - Parameters:
+    ///   - now: this node's monotonic clock; without it no leader lease is used.
+    ///   - companion: a replica to whose node a batch leaves anyway. A leader's round goes there if that is enough.
+    package mutating func readRequested(
+        _ token: UInt64, now: MonotonicTime? = nil, companion: ReplicaID? = nil
+    ) -> Effects {
+        readsRequested([token], now: now, companion: companion)
     }
 
     /// As `readRequested`, for several at once.
     package mutating func readsRequested(
-        _ tokens: [UInt64], now: MonotonicTime? = nil
+        _ tokens: [UInt64], now: MonotonicTime? = nil, companion: ReplicaID? = nil
     ) -> Effects {
         noteClock(now)
         wake()
         if leadership != nil {
-            if !answeredByLease(tokens, now) { leaderRead(tokens.map(ReadOrigin.token)) }
+            if !answeredByLease(tokens, now) {
+                leaderRead(tokens.map(ReadOrigin.token), companion: companion)
+            }
         } else {
             forwardReads(tokens)
         }

@@ -9,11 +9,12 @@ import Primitives
 //
 // A round goes only to the quorum that confirmed the previous one. It is widened to all members at the
 // next tick, or when another read finds it overdue. The first quorum to respond then gets the next round.
+// A single round goes to a companion instead: a follower to whose node a batch leaves anyway.
 extension RaftGroup {
     /// A read that finds a round to only a quorum this old widens it.
     static let narrowRoundNanosecondsMax: UInt64 = 2_000_000
 
-    mutating func leaderRead(_ origins: [ReadOrigin]) {
+    mutating func leaderRead(_ origins: [ReadOrigin], companion: ReplicaID? = nil) {
         if !origins.isEmpty { leadership!.noteRequest() }
         #if PlantedBugs
             if PlantedBug.active == .readsWithoutAsking, hasCommittedInTerm {
@@ -40,7 +41,7 @@ extension RaftGroup {
                 leadership!.heldReads.append(origin)
             }
         }
-        startRound()
+        startRound(companion: companion)
     }
 
     /// A follower's request is newer than its reads, and so counts as its response to a round. If it and the leader are
@@ -71,7 +72,7 @@ extension RaftGroup {
     }
 
     /// Begins the next round if reads wait for it and none is under way.
-    private mutating func startRound() {
+    private mutating func startRound(companion: ReplicaID? = nil) {
         guard let next = leadership!.pendingReads.last?.round, next > leadership!.round else {
             return
         }
@@ -82,12 +83,30 @@ extension RaftGroup {
         }
         guard outcome == .won else { return sendHeartbeats() }
         openRound(next)
-        leadership!.narrowRound = Leadership.NarrowRound(sentAt: clock)
-        for i in leadership!.progress.indices where leadership!.progress[i].isPrompt {
-            sendHeartbeat(toPosition: i, hibernates: false)
+        let sole: Int? = sufficientPosition(of: companion)
+        leadership!.narrowRound = Leadership.NarrowRound(sentAt: clock, isDiverted: sole != nil)
+        if let sole {
+            sendHeartbeat(toPosition: sole, hibernates: false)
+        } else {
+            for i in leadership!.progress.indices where leadership!.progress[i].isPrompt {
+                sendHeartbeat(toPosition: i, hibernates: false)
+            }
         }
         // A group with one voter needs no answer.
         confirmRounds()
+    }
+
+    /// Returns the follower's position if it has responded recently and is a quorum with the leader. It is mutating
+    /// only to avoid a copy.
+    private mutating func sufficientPosition(of follower: ReplicaID?) -> Int? {
+        let own: ReplicaID = replica
+        guard let follower, let i = leadership!.position(of: follower),
+            let heardAt = leadership!.progress[i].heardAt,
+            ticks <= heardAt + 2 * UInt64(settings.heartbeatTicks),
+            configuration.voters.contains(follower),
+            configuration.voters.outcome({ $0 == own || $0 == follower }) == .won
+        else { return nil }
+        return i
     }
 
     private mutating func widenOverdueRound() {
@@ -106,8 +125,9 @@ extension RaftGroup {
         }
         guard agreed > leadership!.confirmedRound else { return }
         leadership!.confirmedRound = agreed
+        let wasDiverted: Bool = leadership!.narrowRound?.isDiverted == true
         leadership!.narrowRound = nil
-        for i in leadership!.progress.indices {
+        for i in leadership!.progress.indices where !wasDiverted {
             let isPrompt =
                 leadership!.progress[i].ackedRound >= agreed
                 && voters.contains(leadership!.progress[i].replica)

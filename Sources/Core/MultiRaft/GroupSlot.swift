@@ -42,6 +42,8 @@ struct GroupSlot: Sendable {
     var isWaiting = false
     /// Is in `NodeEffects.touched` of this turn.
     var isTouched = false
+    /// Its `GroupReport` may have changed since it was last in `NodeEffects.touched`. Most events of reads change none.
+    var hasNewReport = true
 
     /// As the state machine was last reported to stand.
     var appliedIndex: LogIndex
@@ -77,7 +79,11 @@ struct GroupSlot: Sendable {
     }
 
     private mutating func followRaft() {
+        let (commitIndex, lastIndex) = (outline.commitIndex, outline.lastIndex)
         outline.follow(&raft)
+        if commitIndex != outline.commitIndex || lastIndex != outline.lastIndex {
+            hasNewReport = true
+        }
         if firstTermLed == nil, outline.role == .leader { firstTermLed = outline.term }
     }
 

@@ -109,6 +109,7 @@ extension MultiRaft {
         }
         if let change = effects.roleChange {
             turn.effects.roleChanges.append(InGroup(id, change))
+            slots[place].hasNewReport = true
         }
         if let ended = effects.transferEnded {
             turn.effects.transfersEnded.append(InGroup(id, ended))
@@ -121,10 +122,11 @@ extension MultiRaft {
             turn.effects.quarantined.append(InGroup(id, reason))
         }
         for fault in effects.faults { turn.effects.faults.append(.breach(id, fault)) }
-        touch(place)
+        if slots[place].hasNewReport { touch(place) }
     }
 
-    mutating func touch(_ place: Int) {
+    private mutating func touch(_ place: Int) {
+        slots[place].hasNewReport = false
         guard !slots[place].isTouched else { return }
         slots[place].isTouched = true
         turn.effects.touched.append(slots[place].raft.group)

@@ -61,12 +61,13 @@ extension MultiRaft {
         guard !waiting.isEmpty else { return }
         let flushing = waiting
         waiting = []
+        let asked: NodeID? = flushing.count > 1 ? nodeAskedForReads(of: flushing) : nil
         for id in flushing {
             guard let place = places[id] else { continue }
             slots[place].isWaiting = false
             if slots[place].hasWaiting { wakeForRequest(place) }
             flushProposals(place, wallClock: wallClock)
-            flushReads(place, now: now)
+            flushReads(place, now: now, asked: asked)
             if slots[place].hasWaiting { wait(place) }
         }
     }
@@ -246,6 +247,7 @@ extension MultiRaft {
 
     private mutating func advanceApplied(to index: LogIndex, term: Term, place: Int) {
         slots[place].appliedIndex = max(slots[place].appliedIndex, index)
+        slots[place].hasNewReport = true
         guard term > slots[place].appliedTerm else { return }
         slots[place].appliedTerm = term
         let lost = slots[place].proposals.pending.filter { _, proposal in

@@ -21,14 +21,29 @@ extension MultiRaft {
         wait(place)
     }
 
-    mutating func flushReads(_ place: Int, now: MonotonicTime) {
+    /// Returns a node that one of these groups is about to ask for a read index.
+    mutating func nodeAskedForReads(of groups: [GroupID]) -> NodeID? {
+        for id in groups {
+            guard let place = places[id], !slots[place].reads.new.isEmpty,
+                slots[place].reads.asked.isEmpty, let leader = leaderNode(place), leader != node
+            else { continue }
+            return leader
+        }
+        return nil
+    }
+
+    /// - Parameter asked: a node that this turn asks for a read index. A leader's round shares that batch, or
+    ///   another that leaves anyway.
+    mutating func flushReads(_ place: Int, now: MonotonicTime, asked: NodeID?) {
         // Without a leader nobody could answer; the next turn tries again.
         guard !slots[place].reads.new.isEmpty, slots[place].raft.leader != nil else { return }
         let token = nextReadBatch
         nextReadBatch += 1
         slots[place].reads.asked.append((token: token, waiters: slots[place].reads.new))
         slots[place].reads.new = []
-        step(at: place) { $0.readRequested(token, now: now) }
+        let shared: NodeID? = asked ?? turn.outgoing.firstUrgentNode
+        let companion: ReplicaID? = slots[place].seats.first { $0.node == shared }?.replica
+        step(at: place) { $0.readRequested(token, now: now, companion: companion) }
     }
 
     mutating func readReady(_ ready: ReadReady, of place: Int) {

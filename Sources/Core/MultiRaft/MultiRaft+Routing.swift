@@ -28,6 +28,7 @@ extension MultiRaft {
         {
             return
         }
+        slots[place].hasNewReport = true
         slots[place].learned.removeAll { $0.replica == replica }
         slots[place].learned.append(GroupSlot.Seat(replica: replica, node: node))
         if slots[place].learned.count > settings.maxLearnedSeats {
@@ -49,6 +50,7 @@ extension MultiRaft {
     mutating func configurationChanged(_ place: Int) {
         let isAsleep = slots[place].activePosition == nil && !slots[place].seats.isEmpty
         if isAsleep { countSleeper(place, by: -1) }
+        slots[place].hasNewReport = true
         let before = slots[place].seats
         slots[place].configuration = slots[place].raft.configuration
         let members = slots[place].configuration.members

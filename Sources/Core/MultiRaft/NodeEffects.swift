@@ -43,7 +43,7 @@ package struct NodeEffects: Hashable, Sendable {
     /// Groups whose wake deadline is here, awake or not: a client's lease may have run out.
     package var deadlinesReached: [GroupID] = []
     package var faults: [NodeFault] = []
-    /// Groups to which something happened in this turn, each once: how they stand may have changed.
+    /// Groups whose `GroupReport` may have changed in this turn, each once. Hibernation alone does not count.
     package var touched: [GroupID] = []
 
     package init() {}

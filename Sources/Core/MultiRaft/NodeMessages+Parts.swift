@@ -23,6 +23,7 @@ extension NodeMessages {
     package func parts(
         bulkBytesTarget: Int = bulkBytesTarget
     ) -> (urgent: NodeMessages?, bulk: [NodeMessages]) {
+        guard isBulk else { return (isEmpty ? nil : self, []) }
         var urgent = self
         urgent.messages = []
         urgent.forwards = []

@@ -38,6 +38,9 @@ struct Outbox: Sendable {
         batches.contains { $0.to == node && $0.messages.hasUrgentPart }
     }
 
+    /// The first node for which such a frame leaves.
+    var firstUrgentNode: NodeID? { batches.first { $0.messages.hasUrgentPart }?.to }
+
     mutating func take() -> [NodeBatch] { exchange(&batches, with: []) }
 
     private mutating func position(of node: NodeID, _ incarnation: UInt64) -> Int {

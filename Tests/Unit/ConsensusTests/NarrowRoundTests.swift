@@ -23,6 +23,34 @@ import Testing
         #expect(cluster.sent.count == 2 * followers)
     }
 
+    @Test(arguments: [(3, 1), (5, 0)])
+    func oneRoundGoesToACompanionThatIsEnough(voters: Int, heartbeats: Int) {
+        let cluster = cluster(voters)
+        let companion: ReplicaID = cluster[voters].id
+        cluster.checker.asks(2, cluster[1])
+        cluster.event(1) { $0.readRequested(2, companion: companion) }
+        cluster.settle()
+        cluster.read(3, at: 1)
+        cluster.settle()
+        #expect(cluster[1].readsReady.map(\.token) == [1, 2, 3])
+        #expect(ReadIndexTests.heartbeats(in: cluster, to: voters).count == heartbeats)
+        #expect(ReadIndexTests.heartbeats(in: cluster, to: 2).count == 2 - heartbeats)
+        #expect(cluster.checker.violations == [])
+    }
+
+    @Test func aCompanionThatIsCutOffConfirmsNothing() {
+        let cluster = cluster(3)
+        let companion: ReplicaID = cluster[3].id
+        cluster.isolate(3)
+        cluster.checker.asks(2, cluster[1])
+        cluster.event(1) { $0.readRequested(2, companion: companion) }
+        cluster.settle()
+        #expect(cluster[1].readsReady.map(\.token) == [1])
+        cluster.tick(1)
+        cluster.settle()
+        #expect(cluster[1].readsReady.map(\.token) == [1, 2])
+    }
+
     @Test func aStalledFollowerDelaysOneRoundByOneTick() {
         let cluster = cluster(3)
         cluster.isolate(2)

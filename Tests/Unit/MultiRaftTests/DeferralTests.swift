@@ -86,6 +86,22 @@ import Testing
         #expect(applied == [1, 1, 1])
     }
 
+    @Test(arguments: [2, 3]) func aRoundSharesTheBatchOfAnotherGroupsRead(leader: Int) {
+        world.event(1) { _ = $0.transfer(GroupID(2), to: ReplicaID(UInt64(leader))) }
+        world.tickAll(25)
+        read(1, at: 1)
+        world.sent = []
+        world.event(1) { multi in
+            multi.read(2, of: GroupID(1), deadline: MonotonicTime(nanoseconds: .max))
+            multi.read(3, of: GroupID(2), deadline: MonotonicTime(nanoseconds: .max))
+        }
+        world.settle()
+        #expect(world.leader(of: GroupID(2)) == leader)
+        #expect(world[1].readsReady.sorted() == [1, 2, 3])
+        #expect(world.sent.count == 2)
+        #expect(world.violations == [])
+    }
+
     @Test func heartbeatsOnBusyLinksNeedNoBatches() {
         for _ in 0..<60 {
             for follower in [2, 3] { read(2, at: follower) }

@@ -155,8 +155,27 @@ final class World {
         guard self[id].multi != nil else { return }
         let before = checking && groupIDs.count < 20 ? self[id].multi : nil
         happens(&nodes[id - 1].multi!)
-        perform(nodes[id - 1].multi!.endTurn(now: now, wallClock: 1_000), at: id)
-        if let before { violations += self[id].multi!.checkInvariants(since: before) }
+        let effects = nodes[id - 1].multi!.endTurn(now: now, wallClock: 1_000)
+        perform(effects, at: id)
+        guard var before else { return }
+        violations += self[id].multi!.checkInvariants(since: before)
+        for group in groupIDs where !effects.touched.contains(group) {
+            guard let old = before.report(on: group),
+                let new = nodes[id - 1].multi!.report(on: group),
+                Self.status(old) != Self.status(new)
+            else { continue }
+            violations.append("node \(id): group \(group) changed without being touched")
+        }
+    }
+
+    /// The parts of a report that a node publishes, except those that depend on addresses.
+    private static func status(_ report: GroupReport) -> [UInt64] {
+        let outline: GroupOutline = report.outline
+        let leads: UInt64 = outline.role == .leader ? 1 : 0
+        return [
+            leads, outline.term.rawValue, outline.leader?.rawValue ?? 0,
+            outline.commitIndex.rawValue, outline.lastIndex.rawValue, report.appliedIndex.rawValue,
+        ]
     }
 
     private func perform(_ effects: NodeEffects, at id: Int) {
