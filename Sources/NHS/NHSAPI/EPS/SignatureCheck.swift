@@ -157,21 +157,25 @@ extension EPSSettings {
     }
 
     /// Why the release of a prescription would be refused, or its holder could not download it again; nil if not.
+    ///
+    /// - Parameter known: nil if the order's signature has just been verified.
     func obstacle(
         to prescription: Prescription, _ order: StoredMessage, _ patient: ResolvedPatient,
-        at now: Int64, _ store: ResourceStore, _ known: KnownSignatures
+        at now: Int64, _ store: ResourceStore, _ known: KnownSignatures?
     ) -> PrescriptionException.Cause? {
-        var settings: EPSSettings = self
-        // The lists must go on while this member lacks the revocations.
-        if (try? revocations()) == nil { settings.signatures = SignatureState() }
-        let isValid: Bool = known.isValid(order.resource) {
-            guard
-                case .success? = try? order.signatureVerdict(
-                    for: prescription, settings, at: now, isCounted: false)
-            else { return false }
-            return true
+        if let known {
+            var settings: EPSSettings = self
+            // The lists must go on while this member lacks the revocations.
+            if (try? revocations()) == nil { settings.signatures = SignatureState() }
+            let isValid: Bool = known.isValid(order.resource) {
+                guard
+                    case .success? = try? order.signatureVerdict(
+                        for: prescription, settings, at: now, isCounted: false)
+                else { return false }
+                return true
+            }
+            guard isValid else { return .signature }
         }
-        guard isValid else { return .signature }
         guard prescription.currentIssue(at: now).status.isWaiting else { return nil }
         if store.mismatch(in: order, of: prescription, patient, self) != nil {
             return .patientMismatch

@@ -91,7 +91,8 @@ extension ResourceStore {
     func reviews(
         of ids: [PrescriptionID], by standard: ExceptionStandard,
         knowing known: KnownSignatures = KnownSignatures(),
-        after earlier: [PrescriptionID: PrescriptionReview] = [:]
+        after earlier: [PrescriptionID: PrescriptionReview] = [:],
+        verified: [PrescriptionID: Revision] = [:]
     ) async throws
         -> [PrescriptionReview]
     {
@@ -99,8 +100,11 @@ extension ResourceStore {
         if standard.withRules, let settings = serviceCaller.serviceSettings as? EPSSettings,
             !settings.isSandbox || settings.authorities != nil || !settings.refused.isEmpty
         {
-            obstacle = { settings.obstacle(to: $0, $1, $2, at: standard.now, self, known) }
+            obstacle = {
+                settings.obstacle(to: $0, $1, $2, at: standard.now, self, $3 ? nil : known)
+            }
         }
-        return try await PrescriptionReview.all(ids, by: standard, obstacle, after: earlier, self)
+        return try await PrescriptionReview.all(
+            ids, by: standard, obstacle, after: earlier, verified: verified, self)
     }
 }

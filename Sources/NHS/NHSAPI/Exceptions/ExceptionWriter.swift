@@ -22,9 +22,11 @@ struct ExceptionWriter {
     }
 
     /// - Parameter keys: of records, rows and timers that exist. Those that nothing accounts for are deleted.
-    func update(_ ids: [PrescriptionID] = [], seen keys: [Bytes] = [], moving: Moves = .none)
-        async throws
-    {
+    /// - Parameter verified: as for `PrescriptionReview.all`.
+    func update(
+        _ ids: [PrescriptionID] = [], seen keys: [Bytes] = [], moving: Moves = .none,
+        verified: [PrescriptionID: Revision] = [:]
+    ) async throws {
         var rows: [PrescriptionID?: [Bytes]] = Dictionary(grouping: keys, by: ExceptionKey.id(in:))
         var rest = Array(Set(ids + rows.keys.compactMap(\.self)))
         var writes: [Operation] = (rows[nil] ?? []).map {
@@ -34,7 +36,7 @@ struct ExceptionWriter {
         var written: [PrescriptionID: PrescriptionReview] = [:]
         for round in 0..<ResourceStore.attemptsMax {
             let reviews = try await store.reviews(
-                of: rest, by: standard, knowing: signatures, after: written)
+                of: rest, by: standard, knowing: signatures, after: written, verified: verified)
             rest = []
             for review in reviews {
                 if round == 0, moving != .none,

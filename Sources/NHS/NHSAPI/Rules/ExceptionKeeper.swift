@@ -84,8 +84,12 @@ package struct ExceptionKeeper: Sendable {
                 (keeper, term, failures) = (self, status.ledTerm, 0)
                 state.reports.withLock { $0[name] = nil }
             }
+            guard status.isLeader else {
+                await SharedPoller.background.wait { records.status.isLeader }
+                continue
+            }
             do {
-                switch status.isLeader ? try await keeper.step() : .wait(nil) {
+                switch try await keeper.step() {
                 case .proceed: break
                 // This leaves three quarters of the time to clients.
                 case .sweep: try await Task.sleep(for: (ContinuousClock.now - start) * 3)
@@ -204,13 +208,24 @@ package struct ExceptionKeeper: Sendable {
         guard !reading.changes.tasks.isEmpty else { return isInUse }
         let writer = try await ExceptionWriter(store)
         var (doubtful, advanced) = ([PrescriptionID](), [PrescriptionID]())
-        for (id, task) in reading.changes.tasks {
-            if let task, task.matchesChecksum,
-                writer.standard.isOrdinary(task: task.value, isFirstVersion: task.version == 1)
-            {
-                if task.version > 1 { advanced.append(id) }
-            } else {
+        var verified: [PrescriptionID: Revision] = [:]
+        for (id, found) in reading.changes.tasks {
+            guard let task = found, task.matchesChecksum else {
                 doubtful.append(id)
+                continue
+            }
+            let isOrder: Bool = task.version == 1
+            if writer.standard.isOrdinary(task: task.value, isFirstVersion: isOrder) {
+                verified[id] = task.modRevision
+                if !isOrder { advanced.append(id) }
+                continue
+            }
+            doubtful.append(id)
+            if isOrder,
+                writer.standard.isOrdinary(
+                    task: task.value, isFirstVersion: true, needsQueue: false)
+            {
+                verified[id] = task.modRevision
             }
         }
         // An ordinary message can still end an exception.
@@ -221,7 +236,7 @@ package struct ExceptionKeeper: Sendable {
         }
         // This step's read of the log cannot show what the step writes.
         needsCount = needsCount || !doubtful.isEmpty
-        try await writer.update(doubtful)
+        try await writer.update(doubtful, verified: verified)
         return isInUse
     }
 

@@ -46,6 +46,12 @@ extension ExceptionRequest {
             }
             return isPage ? .array(found.map { .string(Hex.encode($0)) }) : .bool(!found.isEmpty)
         case .publish:
+            // A read costs much less than a write whose compare fails.
+            guard
+                try await partition.withReader({
+                    (try $0.hasKey(under: SubscriptionCursor.prefix), 0)
+                })
+            else { return true }
             let isUnwanted = Compare(
                 range: .prefix(SubscriptionCursor.prefix), relation: .equal, target: .version(0))
             let put = PutRequest(

@@ -78,7 +78,10 @@ package struct ExceptionStandard: Sendable {
     /// Whether the stored text shows that an order, a release, a final notification or a claim has started no exception,
     /// and needs no timer.
     /// Orders and releases are refused for a suspended patient, so this needs no PDS. Any other text gives false.
-    package func isOrdinary(task text: Bytes, isFirstVersion: Bool) -> Bool {
+    ///
+    /// - Parameter needsQueue: false also accepts an order that is in no open pharmacy's queue, which is an exception.
+    package func isOrdinary(task text: Bytes, isFirstVersion: Bool, needsQueue: Bool = true) -> Bool
+    {
         CompactJSON(text)?.read { task -> Bool in
             var last: CompactJSON.Value?
             guard let steps = task["output"], steps.isArray, let status = task["status"] else {
@@ -107,7 +110,7 @@ package struct ExceptionStandard: Sendable {
             // Instants in UTC compare as text.
             let overdue: String = EPSTerms.instant(now + uncollectedAfter).string ?? ""
             return isFirstVersion && last?.isString("order") == true
-                && isOpen(task["identifier"]?.first { _ in true })
+                && (!needsQueue || isOpen(task["identifier"]?.first { _ in true }))
                 && task["executionPeriod"]?["end"]?.parsed.string ?? "" > overdue
         } ?? false
     }

@@ -11,7 +11,8 @@ import RecordModel
 package struct PrescriptionReview: Sendable {
     /// Why an open prescription with this order and patient cannot be released; nil if it can.
     package typealias Obstacle =
-        @Sendable (Prescription, StoredMessage, ResolvedPatient) -> PrescriptionException.Cause?
+        @Sendable (Prescription, StoredMessage, ResolvedPatient, _ isVerified: Bool) ->
+        PrescriptionException.Cause?
 
     /// Of one view.
     private static let batchMax = 25
@@ -24,6 +25,8 @@ package struct PrescriptionReview: Sendable {
     private var patient = ResolvedPatient.unknown
     /// The version of the order that was judged; nil if it is missing or damaged, or the prescription is held.
     private var orderVersion: Revision?
+    /// The verdict relies on the check of the signature by the request that wrote the Task.
+    private var isVerified: Bool = false
     private var old: ExceptionRecord?
     private var oldVersion: Revision?
     /// The rows of `old` that exist.
@@ -33,9 +36,11 @@ package struct PrescriptionReview: Sendable {
     /// In the order of the IDs. It is not audited.
     ///
     /// - Parameter earlier: reviews by the same standard. One's verdict is kept if its Task, order and patient are unchanged.
+    /// - Parameter verified: the versions of Tasks that were written by a request that had verified the order's signature.
     package static func all(
         _ ids: [PrescriptionID], by standard: ExceptionStandard, _ obstacle: Obstacle?,
-        after earlier: [PrescriptionID: PrescriptionReview], _ store: ResourceStore
+        after earlier: [PrescriptionID: PrescriptionReview], verified: [PrescriptionID: Revision],
+        _ store: ResourceStore
     ) async throws -> [PrescriptionReview] {
         var reviews: [PrescriptionReview] = []
         for start in stride(from: 0, to: ids.count, by: batchMax) {
@@ -43,7 +48,9 @@ package struct PrescriptionReview: Sendable {
             do {
                 reviews += try await store.read { view in
                     try batch.map {
-                        try Self($0, standard, obstacle, earlier[$0], isDamaged: false, in: view)
+                        try Self(
+                            $0, standard, obstacle, earlier[$0], verified: verified[$0],
+                            isDamaged: false, in: view)
                     }
                 }
             } catch  where error is ServiceError || (error as? FHIRFailure)?.isTransient == false {
@@ -53,13 +60,14 @@ package struct PrescriptionReview: Sendable {
                 guard batch.count == 1 else {
                     for id in batch {
                         reviews += try await all(
-                            [id], by: standard, obstacle, after: earlier, store)
+                            [id], by: standard, obstacle, after: earlier, verified: verified, store)
                     }
                     continue
                 }
                 reviews.append(
                     try await store.read {
-                        try Self(batch[0], standard, nil, nil, isDamaged: true, in: $0)
+                        try Self(
+                            batch[0], standard, nil, nil, verified: nil, isDamaged: true, in: $0)
                     })
             }
         }
@@ -68,7 +76,7 @@ package struct PrescriptionReview: Sendable {
 
     private init(
         _ id: PrescriptionID, _ standard: ExceptionStandard, _ obstacle: Obstacle?,
-        _ earlier: PrescriptionReview?, isDamaged: Bool, in view: FacadeView
+        _ earlier: PrescriptionReview?, verified: Revision?, isDamaged: Bool, in view: FacadeView
     ) throws {
         self.id = id
         new = ExceptionRecord(id: id, prescriber: "")
@@ -91,8 +99,12 @@ package struct PrescriptionReview: Sendable {
         if isDamaged {
             try noteDamage(in: view)
         } else if let stored {
+            // Another review may have found a later revocation. Only a new check may end that exception.
+            let hasNoFault: Bool = old?.entries.contains { $0.kind != .notNominated } != true
+            isVerified = hasNoFault && verified == stored.version
             // An identity has the Patients' versions, or else their details.
-            if let unchanged, unchanged.patient.identity == patient.identity,
+            if let unchanged, isVerified || !unchanged.isVerified,
+                unchanged.patient.identity == patient.identity,
                 try view.version(of: Self.orderKey(of: stored)) == unchanged.orderVersion
             {
                 exceptions = unchanged.exceptions
@@ -130,11 +142,11 @@ package struct PrescriptionReview: Sendable {
         var fault: PrescriptionException.Cause?
         if try StoredPrescription.hold(on: id, in: view) != nil {
             fault = .recoveryHold
-        } else if status.isWaiting || status.isHeld, let obstacle,
+        } else if status.isWaiting || status.isHeld && !isVerified, let obstacle,
             let message = try StoredMessage.intact(of: prescription.steps[0], in: view)
         {
             orderVersion = message.resource.version
-            fault = obstacle(prescription, message, patient)
+            fault = obstacle(prescription, message, patient, isVerified)
         } else if let order = try view.unscreened.record(Self.orderKey(of: found)),
             order.matchesChecksum
         {
