@@ -38,11 +38,10 @@ import WireProtocol
     /// The handshake of a stopped peer never ends, and TLS holds all writes until then.
     @Test func smallFramesCountWhileTheirWritesDoNotComplete() {
         var state = PeerLink.State()
-        let frame = ByteBuffer(repeating: 0, count: 100)
+        let frame = Bytes(repeating: 0, count: 100)
         var (tracked, promises) = (0, 0)
         for sent in 1...1_000 {
-            state.queued.append(frame)
-            state.pendingBytes += 100
+            state.append(frame)
             let bytes = state.takeQueued().trackedBytes
             tracked += bytes
             if bytes > 0 { promises += 1 }
@@ -50,6 +49,20 @@ import WireProtocol
             #expect(100 * sent - tracked <= PeerLink.untrackedBytesMax)
         }
         #expect(promises == 3)
+    }
+
+    @Test func laterFramesLeaveTakenOnesUnchanged() {
+        var state = PeerLink.State()
+        state.append([1, 2])
+        state.append([3])
+        let first: ByteBuffer = state.takeQueued().frames
+        state.append([4])
+        let second: ByteBuffer = state.takeQueued().frames
+        #expect(Bytes(first.readableBytesView) == [1, 2, 3])
+        #expect(Bytes(second.readableBytesView) == [4])
+        state.append(Bytes(repeating: 5, count: PeerLink.keptBytesMax + 1))
+        _ = state.takeQueued()
+        #expect(state.queued.capacity == 0)
     }
 
     @Test func acknowledgementsAreDelayedOnceInEachBurst() {

@@ -27,6 +27,8 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     private var peer: NodeID?
     /// From the peer's probe, which follows its hello.
     private var supported: ClusterLevel?
+    /// The peer supports every level of this program, so its frames need no check of the cluster's level.
+    private var supportsLatest = false
     /// The peer's votes keep this member's leader leases.
     private var keepsLeases = false
     /// A hello waits for DNS or the disk. Later frames wait in `buffer`.
@@ -179,13 +181,20 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
             return say(.roster(roster), context)
         }
         guard let peer else { return refuse(context, "it sent a frame before its hello") }
-        if case .probe(let probe) = frame { supported = probe.supported }
-        guard let level = supported, level >= .oldest else { return refuseOutdated(peer, context) }
-        guard level >= .latest || level >= own.levels.committed else {
-            return refuse(
-                context,
-                "member \(peer) supports cluster level \(level), and the cluster is at level "
-                    + "\(own.levels.committed): upgrade that member")
+        if case .probe(let probe) = frame {
+            supported = probe.supported
+            supportsLatest = probe.supported >= .latest
+        }
+        if !supportsLatest {
+            guard let level = supported, level >= .oldest else {
+                return refuseOutdated(peer, context)
+            }
+            guard level >= own.levels.committed else {
+                return refuse(
+                    context,
+                    "member \(peer) supports cluster level \(level), and the cluster is at level "
+                        + "\(own.levels.committed): upgrade that member")
+            }
         }
         switch frame {
         case .hello, .forwarding, .tunnel, .relayed: break
@@ -201,10 +210,12 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
             batch.keepsLeases = keepsLeases
             receive(batch, peer)
             if acknowledgements.receivedBatch(at: monotonicNanoseconds()) {
-                context.channel.setOption(DelayedAcknowledgements.tcpQuickAck, value: 0)
-                    .whenFailure { [logger] error in
-                        logger.debug("failed to clear TCP_QUICKACK: \(ErrorText.describe(error))")
-                    }
+                do {
+                    try context.channel.syncOptions?.setOption(
+                        DelayedAcknowledgements.tcpQuickAck, value: 0)
+                } catch {
+                    logger.debug("failed to clear TCP_QUICKACK: \(ErrorText.describe(error))")
+                }
             }
         case .leases(let traffic): receiveLeases(traffic, peer)
         case .snapshot(let message): receiveSnapshots(message, peer)

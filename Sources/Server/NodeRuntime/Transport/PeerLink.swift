@@ -20,18 +20,26 @@ final class PeerLink: Sendable {
         /// Nanoseconds of CLOCK_MONOTONIC.
         var connectedAt: UInt64 = 0
         /// Frames that the event loop has yet to write, in the order in which they were sent.
-        var queued: [ByteBuffer] = []
+        var queued = ByteBuffer()
         /// The bytes of `queued`, and the written bytes for which a promise is outstanding.
         var pendingBytes = 0
         /// The bytes written since the last write with a promise.
         var untrackedBytes = 0
 
-        /// Takes the queued frames.
+        mutating func append(_ frame: Bytes) {
+            if queued.readableBytes == 0 { queued.clear() }
+            queued.writeBytes(frame)
+            pendingBytes += frame.count
+        }
+
+        /// Takes the queued frames. Their storage is used again if the channel has released it by the next frame.
         ///
-        /// - Returns: also the bytes that stay pending until the last frame is sent, or 0 if it needs no promise.
-        mutating func takeQueued() -> (frames: [ByteBuffer], trackedBytes: Int) {
-            let frames: [ByteBuffer] = exchange(&queued, with: [])
-            let bytes: Int = frames.reduce(0) { $0 + $1.readableBytes }
+        /// - Returns: also the bytes that stay pending until the frames are sent, or 0 if they need no promise.
+        mutating func takeQueued() -> (frames: ByteBuffer, trackedBytes: Int) {
+            let frames: ByteBuffer = queued
+            let bytes: Int = frames.readableBytes
+            queued.moveReaderIndex(forwardBy: bytes)
+            if queued.capacity > PeerLink.keptBytesMax { queued = ByteBuffer() }
             untrackedBytes += bytes
             let tracked: Int = untrackedBytes > PeerLink.untrackedBytesMax ? untrackedBytes : 0
             untrackedBytes -= tracked
@@ -42,6 +50,8 @@ final class PeerLink: Sendable {
     /// A promise costs more than encrypting a small frame, so a write has one only after this many bytes. Writes
     /// complete in order, so it stands for the earlier ones. `bytesWaiting` is wrong by at most this number.
     static let untrackedBytesMax: Int = 32 << 10
+    /// A larger buffer is not kept for the next frames.
+    static let keptBytesMax: Int = 16 << 10
     /// A connection that ends sooner counts as a failure: a peer that refuses the hello is not
     /// dialled without a pause.
     private static let settledAfterNanoseconds: UInt64 = 2_000_000_000
@@ -200,7 +210,7 @@ final class PeerLink: Sendable {
                 state.failures = 0
             }
             state.channel = nil
-            state.queued = []
+            state.queued = ByteBuffer()
             state.pendingBytes = 0
             state.isConnecting = false
             guard !state.isClosed else { return nil }
@@ -231,15 +241,14 @@ final class PeerLink: Sendable {
             metrics.peerFramesDropped.add(1)
             return false
         }
-        let buffer = ByteBuffer(bytes: frame.encoded())
-        let count: Int = buffer.readableBytes
+        let bytes: Bytes = frame.encoded()
+        let count: Int = bytes.count
         let isQueued: Bool = state.withLock { state in
             // A single frame above the limit passes when nothing else waits.
             guard state.channel != nil,
                 state.pendingBytes == 0 || state.pendingBytes + count <= limit
             else { return false }
-            state.pendingBytes += count
-            state.queued.append(buffer)
+            state.append(bytes)
             return true
         }
         if isQueued { metrics.peerSentBytes.add(count) } else { metrics.peerFramesDropped.add(1) }
@@ -260,9 +269,9 @@ final class PeerLink: Sendable {
     /// Writes all queued frames with one system call.
     private func flush() {
         guard loop.inEventLoop else { return loop.execute { [self] in flush() } }
-        guard let channel = state.withLock({ $0.queued.isEmpty ? nil : $0.channel }) else { return }
+        guard let channel = state.withLock({ $0.queued.readableBytes == 0 ? nil : $0.channel })
+        else { return }
         let (frames, trackedBytes) = state.withLock { $0.takeQueued() }
-        guard let last = frames.last else { return }
         var promise: EventLoopPromise<Void>?
         if trackedBytes > 0 {
             promise = loop.makePromise(of: Void.self)
@@ -270,9 +279,7 @@ final class PeerLink: Sendable {
                 state.withLock { $0.pendingBytes = max(0, $0.pendingBytes - trackedBytes) }
             }
         }
-        let pipeline = channel.pipeline.syncOperations
-        for frame in frames.dropLast() { pipeline.write(NIOAny(frame), promise: nil) }
-        pipeline.writeAndFlush(NIOAny(last), promise: promise)
+        channel.pipeline.syncOperations.writeAndFlush(NIOAny(frames), promise: promise)
     }
 
     func close() {
