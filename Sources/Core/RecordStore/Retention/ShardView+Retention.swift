@@ -115,6 +115,12 @@ extension RecordReader {
         }
     }
 
+    /// Returns the hold of that name, even if it has ended.
+    package func retentionHold(named name: Bytes) throws(RecordReadFailure) -> RetentionHold? {
+        let shard = try shard()
+        return try reading { () throws(RecordStoreError) -> RetentionHold? in try shard.hold(name) }
+    }
+
     /// Where the history floor would be without one hold; the present floor if there is no such hold.
     package func historyFloor(withoutHold name: Bytes) throws(RecordReadFailure) -> Revision {
         let shard = try shard()

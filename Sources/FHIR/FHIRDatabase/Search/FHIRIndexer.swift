@@ -32,6 +32,14 @@ package struct FHIRIndexer: Sendable {
         let window = Mutex<VerificationWindow?>(nil)
     }
 
+    /// What a leader has found to propose.
+    private struct Work: Sendable {
+        var command: DerivedCommand?
+        /// It is looked for only if there is no `command`.
+        var packing: DerivedCommand?
+        var startsPacking: Bool = false
+    }
+
     /// This replica's share of `faultyParameters`, and the index generation for which it was counted.
     private final class Faults: Sendable {
         let counted = Mutex<(count: Int, generation: UInt64?)>((0, nil))
@@ -165,7 +173,7 @@ package struct FHIRIndexer: Sendable {
     {
         let status = partition.records.status
         if !status.isLeader { marks.window.withLock { $0 = nil } }
-        let command: DerivedCommand? = try await partition.withView(linearizable: false) {
+        let work: Work = try await partition.withView(linearizable: false) {
             try noteMarks(in: $0.reader)
             report(verification: $0.indexState?.verification)
             if $0.isIndexed, $0.traits.isAllLocal {
@@ -180,13 +188,18 @@ package struct FHIRIndexer: Sendable {
             }
             let flaws = try IndexFlaws($0, earlier: partition.caches.flaws.withLock { $0 })
             report(flaws: flaws)
-            guard status.isLeader else { return nil }
+            guard status.isLeader else { return Work() }
             // A failed record comes before a pass, because every search of its type reads it meanwhile.
-            return try flaws?.repair
+            let next: DerivedCommand? =
+                try flaws?.repair
                 ?? Reindexing.nextCommand(
                     $0, zone: partition.db.settings.zone, recordsMax: recordsMax)
+            guard next == nil else { return Work(command: next) }
+            return Work(
+                packing: try $0.reader.nextPackingCommand(packingPolicy),
+                startsPacking: $0.indexState?.packing?.cursor == nil)
         }
-        guard let command else {
+        guard let command = work.command else {
             if status.isLeader, partition.caches.hasHolds,
                 try await partition.withReader(
                     linearizable: false, { (!$0.restoreProgress.isStandby, 0) })
@@ -197,7 +210,7 @@ package struct FHIRIndexer: Sendable {
                 try await partition.tidyHoldMarker()
             }
             guard status.isLeader else { return false }
-            if try await pack() { return true }
+            if try await pack(work) { return true }
             return try await verify(recordsMax: recordsMax)
         }
         _ = try await partition.submit(command)
@@ -251,16 +264,13 @@ package struct FHIRIndexer: Sendable {
     }
 
     /// Proposes one step that moves loose postings into blocks.
-    private func pack() async throws(FHIRFailure) -> Bool {
-        let (command, packing) = try await partition.withView(linearizable: false) {
-            (try $0.reader.nextPackingCommand(packingPolicy), $0.indexState?.packing)
-        }
-        let wasPacking: Bool = marks.isPacking.exchange(command != nil, ordering: .relaxed)
-        guard let command else {
+    private func pack(_ work: Work) async throws(FHIRFailure) -> Bool {
+        let wasPacking: Bool = marks.isPacking.exchange(work.packing != nil, ordering: .relaxed)
+        guard let command = work.packing else {
             if wasPacking { logger.info("FHIR index packing finished") }
             return false
         }
-        if packing?.cursor == nil { logger.info("FHIR index packing started") }
+        if work.startsPacking { logger.info("FHIR index packing started") }
         _ = try await partition.submit(command)
         return true
     }

@@ -151,6 +151,6 @@ struct RecordRemoval: Sendable {
 
 extension RecordReader {
     func hasClosedCopy() throws(RecordReadFailure) -> Bool {
-        try retentionStatus().holds.contains { $0.name == Bytes(RetentionHold.closedCopyName.utf8) }
+        try retentionHold(named: Bytes(RetentionHold.closedCopyName.utf8)) != nil
     }
 }

@@ -43,7 +43,12 @@ package struct SubscriptionDispatcher: Sendable {
                 }
                 for id in ids where workers[id] == nil { workers[id] = Task { await serve(id) } }
             }
-            await pace.wait(for: records, toLeave: status) { ids == nil }
+            if status.isLeader {
+                await pace.wait(for: records, toLeave: status) { ids == nil }
+            } else {
+                pace.reset()
+                await SharedPoller.background.wait { records.status.isLeader }
+            }
         }
         for worker in workers.values { worker.cancel() }
         for worker in workers.values { await worker.value }
