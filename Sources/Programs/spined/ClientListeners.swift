@@ -51,7 +51,7 @@ struct ClientListeners {
         // Its callers are members, each of which has its own limit.
         let exports = RecoveryService(store: direct, streamsMax: .max, logger: logger)
         let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger) {
-            node.restoreProgress(of: .default)
+            node.restoreProgress(of: $0)
         }
         let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
         let keeper = DocumentKeeper(archive: archive, schedule: documents, logger: logger)

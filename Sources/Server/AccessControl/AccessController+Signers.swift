@@ -35,16 +35,16 @@ extension AccessController {
     /// Until the task is cancelled. The leader completes what enabling authentication could not.
     func watchExposedKeys() async {
         let loop = LeaderLoop(every: .seconds(1)) { [store] in store.status(of: .system)?.ledTerm }
-        await loop.run(remembering: Revision?.none) { settledAt in
-            let revision = store.revision(of: .system)
-            guard isEnabled, revision != settledAt else { return }
+        await loop.run(remembering: UInt64?.none) { settledAt in
+            let changes: UInt64 = store.changes.count
+            guard isEnabled, changes != settledAt else { return }
             var count = 0
             for kind in ClusterKey.allCases
             where try await kind.read(.probe(linearizable: false), from: store)?.isExposed == true {
                 count += 1
             }
             exposedKeys.store(count, ordering: .relaxed)
-            if count == 0 { settledAt = revision } else { try await rotateExposedKeys() }
+            if count == 0 { settledAt = changes } else { try await rotateExposedKeys() }
         } whileFollowing: {
             exposedKeys.store(0, ordering: .relaxed)
         } logFailure: {

@@ -163,7 +163,7 @@ extension BackupScheduler {
     /// nil unless this member's replica of keyspace `default` is a standby's. It needs no read, so it is also known while
     /// that replica refuses reads.
     var standbyPosition: Spine_V1_StandbyPosition? {
-        guard let progress = restoreProgress(), progress.isStandby else { return nil }
+        guard let progress = restoreProgress(.default), progress.isStandby else { return nil }
         do {
             return try Spine_V1_StandbyCursor(serializedBytes: progress.cursor).position
         } catch {

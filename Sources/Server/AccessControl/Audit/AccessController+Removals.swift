@@ -4,6 +4,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import StoreAPI
+import Threading
 
 extension AccessController {
     /// Longer than an entry waits for its block.
@@ -15,19 +16,24 @@ extension AccessController {
         // Each member's last probe as of the previous round. An old value only widens the gap.
         var heard: [NodeID: UTCTime?] = [:]
         // Audit blocks must start a round too, because they are what a gap would lack.
-        var changes = ChangeFollower(store.progress(of: .system), atMostEvery: .seconds(1))
+        var changes = ChangeFollower(store.progress(of: .system), atMostEvery: .zero)
         var isPending = true
-        while await changes.next(isPending: isPending) {
+        while await Ticker.sleep(about: .seconds(1)), await changes.next(isPending: isPending) {
             isPending = true
             guard
                 case .success(let members) = await store.members(
                     linearizable: false, ofKeyspace: false, .system),
                 case let staying = Set(members.map(\.id)),
-                let leader = store.status(of: .system)?.leaderNode, staying.contains(leader),
-                let log = try? await AuditRecords.read(
-                    .system, .probe(linearizable: false), from: store)
+                let leader = store.status(of: .system)?.leaderNode, staying.contains(leader)
             else { continue }
-            let isAudited: Bool = log.head != nil || policy.auditGroups > 0
+            var isAudited: Bool = policy.auditGroups > 0
+            if !isAudited, !staying.isSuperset(of: heard.keys) {
+                guard
+                    let log = try? await AuditRecords.read(
+                        .system, .probe(linearizable: false), from: store)
+                else { continue }
+                isAudited = log.head != nil
+            }
             for (member, time) in heard where !staying.contains(member) {
                 heard.removeValue(forKey: member)
                 // A member that rebuilds itself keeps its journal.

@@ -35,6 +35,8 @@ package final class AuditWriter: Sendable {
     private let shared, own: AuditLane
     private let isStopping = Atomic(false)
     private let lastKey = Mutex<SigningKey?>(nil)
+    /// The key of the last block of `system`. Each block's write compares its revision.
+    private let lastStored = Mutex<ClusterKey.Stored?>(nil)
     var store: any Store { replicas.store }
 
     init(replicas: AuditReplicas, cache: PolicyCache, journal: AuditJournal?, logger: Logger) {
@@ -217,10 +219,14 @@ package final class AuditWriter: Sendable {
                         if: [keyIsCurrent], in: store)
                     if other == nil { return true }
                     attempt = nil
+                    lastStored.withLock { $0 = nil }
                 }
+                let known: ClusterKey.Stored? = lastStored.withLock { $0 }
                 let (stored, base) = try await store.systemRead(.probe(linearizable: false)) {
                     reader throws(RecordReadFailure) -> (ClusterKey.Stored?, AuditRecords) in
-                    (try ClusterKey.audit.read(reader), try AuditRecords(.system, reader))
+                    var found: ClusterKey.Stored? = known
+                    if found == nil { found = try ClusterKey.audit.read(reader) }
+                    return (found, try AuditRecords(.system, reader))
                 }
                 guard let key = stored else {
                     _ = try await ClusterKey.audit.current(.probe(linearizable: false), in: store)
@@ -230,6 +236,7 @@ package final class AuditWriter: Sendable {
                 attempt = (
                     try block(of: batch, after: base.head, try signingKey(key)), base, key.isCurrent
                 )
+                lastStored.withLock { $0 = key }
             } catch {
                 failures += 1
                 writeFailures.wrappingAdd(1, ordering: .relaxed)

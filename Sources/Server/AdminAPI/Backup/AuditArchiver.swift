@@ -33,6 +33,9 @@ package final class AuditArchiver: Sendable {
     /// A leader's, for one term.
     private struct Memory {
         var settledAt: [Revision?]?
+        /// The count of `Store.changes` at `settledAt`.
+        var settledChanges: UInt64 = 0
+        var backup = BackupRecordsCache()
         var pausedUntil = ContinuousClock.now
         /// The repository that the log has been told of.
         var announced: String?
@@ -117,10 +120,13 @@ package final class AuditArchiver: Sendable {
         await loop(of: keyspace).run(remembering: Memory()) { memory in
             // The settings are in `system`.
             let revisions: [Revision?] = [keyspace, .system].map(store.revision(of:))
-            guard revisions != memory.settledAt, memory.pausedUntil <= .now else { return }
+            let changes: UInt64 = store.changes.count
+            guard revisions != memory.settledAt || changes != memory.settledChanges,
+                memory.pausedUntil <= .now
+            else { return }
             do {
                 if try await step(keyspace, &memory, nextCopy: &nextCopy) {
-                    memory.settledAt = revisions
+                    (memory.settledAt, memory.settledChanges) = (revisions, changes)
                 }
                 health.withLock { $0[keyspace]?.isRefused = false }
             } catch NodeError.refused(let refusal) {
@@ -177,7 +183,7 @@ package final class AuditArchiver: Sendable {
     private func step(
         _ keyspace: KeyspaceID, _ memory: inout Memory, nextCopy: inout ContinuousClock.Instant
     ) async throws -> Bool {
-        let settings = try await BackupRecords.read(.serializable, store, .system).settings
+        let settings: BackupSettings? = try await memory.backup.read(from: store).settings
         var chains = try await self.chains(of: keyspace, settings)
         // Before the copy, which must not end with a replaced key.
         if try await maintain(chains) { chains = try await self.chains(of: keyspace, settings) }

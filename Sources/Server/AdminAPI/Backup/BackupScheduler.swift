@@ -29,8 +29,8 @@ package final class BackupScheduler: Sendable {
 
     let store: any Store
     let archive: ArchiveClient
-    /// That of this member's replica of keyspace `default`; nil if it has none.
-    let restoreProgress: @Sendable () -> RestoreProgress?
+    /// That of this member's replica of a keyspace; nil if it has none.
+    let restoreProgress: @Sendable (KeyspaceID) -> RestoreProgress?
     /// When a member last asked this one for segments.
     let wokenAt = Mutex(ContinuousClock.now)
     let settleAskedAt = Mutex(ContinuousClock.now)
@@ -42,7 +42,7 @@ package final class BackupScheduler: Sendable {
 
     package init(
         store: any Store, archive: ArchiveClient, logger: Logger,
-        restoreProgress: @escaping @Sendable () -> RestoreProgress?
+        restoreProgress: @escaping @Sendable (KeyspaceID) -> RestoreProgress?
     ) {
         self.archive = archive
         self.restoreProgress = restoreProgress
@@ -57,8 +57,7 @@ package final class BackupScheduler: Sendable {
             HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
         var running: (settings: Revision, signer: String, task: Task<Void, Never>)?
         var disabledAt: Revision?
-        // The progress record names every group, so it is decoded only after a change.
-        var lastRead: (revision: Revision?, records: BackupRecords)?
+        var cache = BackupRecordsCache()
         func stopArchiver() async {
             guard let task = running?.task else { return }
             task.cancel()
@@ -68,15 +67,12 @@ package final class BackupScheduler: Sendable {
         }
         func reconcile(isLeader: Bool) async {
             let revision = store.revision(of: .system)
-            let known =
-                lastRead?.revision == revision && store.isTrusted(.system) ? lastRead?.records : nil
-            guard revision != disabledAt,
+            guard revision != disabledAt, let known = try? await cache.read(from: store),
                 let (records, status) = try? await status(.serializable, context, reusing: known)
             else {
                 if !isLeader { await stopArchiver() }
                 return
             }
-            lastRead = (revision, records)
             state.withLock { $0.status = status }
             let isWanted = records.settings != nil && !status.paused && isLeader
             if let running,
@@ -172,7 +168,7 @@ package final class BackupScheduler: Sendable {
         guard let settings = records.settings else { return (records, status) }
         status.settings = settings.wire
         status.archiver = store.status(of: .system)?.leaderNode?.rawValue ?? 0
-        status.paused = settings.isPaused(by: try await store.restoreMarks(.serializable, context))
+        status.paused = settings.isPaused(by: try await restoreMarks(context))
         if status.paused { return (records, status) }
 
         let (exact, startFailure) = state.withLock { ($0.archivedThrough, $0.startFailure) }
@@ -209,6 +205,18 @@ package final class BackupScheduler: Sendable {
             status.alarm = "no recovery point has been completed for \(Int(pointAge)) seconds"
         }
         return (records, status)
+    }
+
+    /// As this member has applied them. Keyspaces that were never restored need no read.
+    private func restoreMarks(_ context: RequestContext) async throws -> [KeyspaceID: Int64] {
+        var marks: [KeyspaceID: Int64] = [:]
+        for keyspace in RecoveryService.keyspaces {
+            guard store.isTrusted(keyspace), let progress = restoreProgress(keyspace),
+                progress.phase == RestoreProgress.Phase.none, !progress.isClosed
+            else { return try await store.restoreMarks(.serializable, context) }
+            marks[keyspace] = Revision.none.rawValue
+        }
+        return marks
     }
 
     /// In Prometheus's text format. The ages are absent until there is a first point.

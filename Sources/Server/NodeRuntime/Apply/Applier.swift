@@ -325,14 +325,15 @@ final class Applier: Sendable {
         return true
     }
 
-    /// Each member appends several a second under load, and no background loop needs to hear of them
-    /// (docs/formats/access.md).
+    /// Each member appends several a second under load, and no background loop needs to hear of them, or of the
+    /// notes that they are copied (docs/formats/access.md).
     private static func appendsAuditBlock(_ entry: LogEntry) -> Bool {
         guard case .command(let bytes) = entry.payload,
             case .operation(.txn(let txn))? = (try? Command(decoding: bytes))?.body,
             case .put(let put)? = txn.success.first
         else { return false }
         return put.key.starts(with: "audit/block/".utf8)
+            || put.key.starts(with: "audit/copied".utf8)
     }
 
     private func answer(

@@ -128,14 +128,17 @@ final class PlacementManager: NodeComponent {
             membership.roster.learn(records)
             host.follow(records)
             let before: PlacementRecords? = announced.withLock { exchange(&$0, with: records) }
-            // Under load this also repeats a drain's handovers, which skip a voter that lags.
-            if before?.revision != records.revision { membership.keeper.wake() }
             // Audit blocks raise the revision too. A follower that they woke would refresh, and so wake all again.
-            if before?.placements != records.placements || before?.shardMaps != records.shardMaps
+            let hasChanged: Bool =
+                before?.placements != records.placements || before?.shardMaps != records.shardMaps
                 || before?.cluster.zones != records.cluster.zones
-            {
-                board.changes.notify()
+            // Under load this repeats a drain's handovers, which skip a voter that lags.
+            let isDraining: Bool =
+                records.cluster.membership?.members.contains { $0.isDrained } == true
+            if before?.revision != records.revision, hasChanged || isDraining {
+                membership.keeper.wake()
             }
+            if hasChanged { board.changes.notify() }
             return records
         }
     }
