@@ -20,6 +20,8 @@ final class PolicyCache: Sendable {
         var snapshot = PolicySnapshot()
         /// When the last successful linearizable read began; nil before the first.
         var confirmedAt: UInt64?
+        /// The age in nanoseconds from which a request starts the next confirmation.
+        var renewalAge: UInt64 = 0
         /// False if this member's replica of group 0 has never been readable.
         var hasLoaded = false
         var isConfirming = false
@@ -45,17 +47,24 @@ final class PolicyCache: Sendable {
     var hasLoaded: Bool { state.withLock(\.hasLoaded) }
     var snapshot: PolicySnapshot { state.withLock(\.snapshot) }
 
-    /// Starts a confirmation in the second half of the lease, so that steady traffic never waits for one.
+    /// Returns the age at which a lease is renewed, in nanoseconds. The rest of it, between a fifth and a half, is
+    /// several times as long as the last confirmation took.
+    static func renewalAge(afterConfirmationOf nanoseconds: UInt64) -> UInt64 {
+        let wanted: UInt64 = 8 * min(nanoseconds, leaseNanoseconds)
+        return leaseNanoseconds - min(max(wanted, leaseNanoseconds / 5), leaseNanoseconds / 2)
+    }
+
+    /// Starts a confirmation towards the end of the lease, so that steady traffic never waits for one.
     func current() -> (snapshot: PolicySnapshot, isLeased: Bool) {
         let now = enduringNanoseconds()
-        let (snapshot, age, isConfirming) = state.withLock { state in
+        let (snapshot, age, renewalAge, isConfirming) = state.withLock { state in
             (
                 state.snapshot, state.confirmedAt.map { now - min(now, $0) } ?? .max,
-                state.isConfirming
+                state.renewalAge, state.isConfirming
             )
         }
         let isLeased = age < Self.leaseNanoseconds
-        if isLeased, age > Self.leaseNanoseconds / 2, !isConfirming { confirm { _ in } }
+        if isLeased, age > renewalAge, !isConfirming { confirm { _ in } }
         return (snapshot, isLeased)
     }
 
@@ -134,6 +143,8 @@ final class PolicyCache: Sendable {
             enabled.store(state.snapshot.isEnabled, ordering: .releasing)
             if let confirmedAt {
                 state.confirmedAt = confirmedAt
+                state.renewalAge = Self.renewalAge(
+                    afterConfirmationOf: enduringNanoseconds() - confirmedAt)
                 confirmed.store(true, ordering: .releasing)
             }
             return (state.snapshot, isNewer ? state.changed : nil)
