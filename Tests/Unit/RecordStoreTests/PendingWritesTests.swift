@@ -64,6 +64,15 @@ import Testing
         #expect(zip(sorted, sorted.dropFirst()).allSatisfy { $0.lexicographicallyPrecedes($1) })
         #expect(Set(sorted).isSuperset(of: rows.keys))
 
+        for start in stride(from: 0, to: sorted.count - 2, by: 7) {
+            let range = RawRange(lower: sorted[start], upper: sorted[start + 2])
+            let hasValue: Bool = sorted[start..<start + 2].contains { key in
+                if case .some(.some) = rows[key] { return true }
+                return false
+            }
+            #expect(pending.hasPut(in: range) == hasValue)
+        }
+
         var batch = WriteBatch()
         pending.write(into: &batch)
         var written: [Bytes: Bytes?] = [:]
@@ -83,8 +92,11 @@ import Testing
         let pending = PendingWrites()
         let range = RawRange(lower: [1], upper: [2])
         pending.put([1, 5], [1])
+        pending.put([1, 4], [1])
+        #expect(pending.hasPut(in: range))
         pending.beginCommand()
         pending.wipe([range])
+        #expect(!pending.hasPut(in: range))
         pending.put([1, 6], [2])
         #expect(pending.hidesEngine)
         #expect(pending.sortedKeys() == [[1, 6]])

@@ -16,12 +16,21 @@ extension KeyLayout {
             return (derived(.failed, key: record.key), StoredIndexEntry.value)
         }
         let row = derived(entry: position)
-        let value = DerivedValue.encode(under: row) { writer in
+        let bytes: Int = terms.reduce(record.key.count + 32) { $0 + $1.count + 2 }
+        let value = DerivedValue.encode(under: row, reserving: bytes) { writer in
             writer.writeLengthPrefixed(record.key)
             writer.writeVarint(timestamp.microseconds)
-            writer.writeList(terms) { $0.writeLengthPrefixed($1) }
+            writer.writeDerivedTerms(terms)
         }
         return (row, value)
+    }
+}
+
+extension ByteWriter {
+    /// Writes the bytes of `writeList`, which is not specialised across modules.
+    mutating func writeDerivedTerms(_ terms: [Bytes]) {
+        writeVarint(UInt64(terms.count))
+        for term in terms { writeLengthPrefixed(term) }
     }
 }
 
@@ -87,8 +96,10 @@ extension DerivedIndexState {
 enum DerivedValue {
     static let formatVersion: UInt8 = 1
 
-    static func encode(under row: Bytes, _ fields: (inout ByteWriter) -> Void) -> Bytes {
-        var writer = ByteWriter(reserving: 256)
+    static func encode(
+        under row: Bytes, reserving bytes: Int = 256, _ fields: (inout ByteWriter) -> Void
+    ) -> Bytes {
+        var writer = ByteWriter(reserving: bytes)
         writer.write(formatVersion)
         fields(&writer)
         return writer.seal(under: row)

@@ -9,7 +9,7 @@ extension ShardWriter {
     func perform(
         _ command: DerivedCommand, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> CommandResult {
-        if let refusal = state.refusal {
+        if let refusal {
             // A standby keeps its index current, and takes no writes.
             if case .txn = command { throw .refused(refusal) }
             guard state.restoreProgress.isFollowing else { throw .refused(refusal) }
@@ -40,7 +40,7 @@ extension ShardWriter {
             }
             suppliedTerms.reserveCapacity(terms.count)
             if isCurrent { for record in terms { suppliedTerms[record.key] = record } }
-            defer { suppliedTerms = [:] }
+            defer { suppliedTerms = SuppliedTerms() }
             return .operation(try perform(Operation.txn(txn), at: timestamp))
         case .begin(let generation, let definition, let pass):
             guard pass == index?.pass ?? 0 else { break }

@@ -54,7 +54,9 @@ struct RowPlaces {
         let before = slots
         var size = max(32, 4 * before.count)
         while size < 2 * count { size *= 2 }
-        slots = Array(repeating: 0, count: size)
+        // `Array(repeating:count:)` would look up its type's metadata at each call.
+        slots = []
+        slots.append(contentsOf: repeatElement(0, count: size))
         for slot in before where slot != 0 { insert(slot) }
     }
 }

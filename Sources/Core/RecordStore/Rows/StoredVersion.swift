@@ -20,7 +20,8 @@ enum StoredVersion {
         var formatVersion = Self.formatVersion
         var valueBytes = 0
         if case .put(let record) = version.kind {
-            valueBytes = record.value.count
+            valueBytes = record.value.count + record.contentType.count
+            for term in record.terms { valueBytes += term.name.count + term.value.count + 2 }
             if record.checksum != nil { formatVersion = formatVersionWithChecksum }
         }
         if version.actor != nil || version.isExpunge { formatVersion = formatVersionWithActor }

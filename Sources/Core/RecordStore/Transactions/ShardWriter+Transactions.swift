@@ -221,7 +221,7 @@ extension ShardWriter {
                     : TransactionMark(nonce: id.nonce, versions: commit.versions, delay: delay)),
             part.actor
         )
-        defer { (writeMode, suppliedTerms) = (.direct, [:]) }
+        defer { (writeMode, suppliedTerms) = (.direct, SuppliedTerms()) }
         let (planned, index) = try reading { () throws(RecordStoreError) in
             (
                 try plan(RecordBatch(part.writes.map(\.write)), at: committed),

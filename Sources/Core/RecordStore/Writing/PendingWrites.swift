@@ -18,6 +18,8 @@ final class PendingWrites {
 
     private var rows = PendingRows()
     private var sorted: [Bytes] = []
+    /// The last result of `sortedPlaces`. It is valid until a row is added.
+    private var order: [Int] = []
 
     /// How many keys there were when the command in hand began.
     private var countBefore = 0
@@ -53,7 +55,7 @@ final class PendingWrites {
     }
 
     /// Leaves the rows to the engine's batch, which frees them during its commit.
-    func forgetRows() { (rows, sorted, undo) = (PendingRows(), [], []) }
+    func forgetRows() { (rows, sorted, order, undo) = (PendingRows(), [], [], []) }
 
     func row(_ key: Bytes) -> Row { rows.row(key) }
 
@@ -79,8 +81,13 @@ final class PendingWrites {
     /// Whether the batch writes a value to a row of the range.
     func hasPut(in range: RawRange) -> Bool {
         let entries = rows.entries
-        for place in entries.indices where range.contains(entries[place].key) {
-            if case .value = entries[place].row { return true }
+        let places: [Int] = sortedPlaces()
+        var next: Int = binarySearch(from: 0, to: places.count) {
+            !entries[places[$0]].key.precedes(range.lower)
+        }
+        while next < places.count, entries[places[next]].key.precedes(range.upper) {
+            if case .value = entries[places[next]].row { return true }
+            next += 1
         }
         return false
     }
@@ -118,6 +125,7 @@ final class PendingWrites {
             undo.isEmpty && rows.count == countBefore, "wipe after writes of the same command")
         rows = PendingRows()
         sorted.removeAll()
+        order.removeAll()
         dropped.removeAll()
         keyChanges.removeAll()
         beginCommand()
@@ -128,6 +136,11 @@ final class PendingWrites {
     func skipWipes(where isEmpty: (RawRange) -> Bool) { wiped.removeAll(where: isEmpty) }
 
     // MARK: Order
+
+    private func sortedPlaces() -> [Int] {
+        if order.count != rows.count { order = rows.sortedPlaces() }
+        return order
+    }
 
     /// Keys in order, without duplicates. Some may have no row.
     func sortedKeys() -> [Bytes] {
@@ -158,7 +171,7 @@ final class PendingWrites {
         batch.reserveCapacity(wiped.count + rows.count + 2)
         for range in wiped { batch.deleteRange(from: range.lower, to: range.upper) }
         let entries = rows.entries
-        for place in rows.sortedPlaces() {
+        for place in sortedPlaces() {
             switch entries[place].row {
             case .absent: continue
             case .deleted: batch.delete(entries[place].key)

@@ -36,7 +36,7 @@ final class ShardWriter {
     private(set) var answerBytes = 0
 
     /// The derived terms that the command in hand supplies, by key.
-    var suppliedTerms: [Bytes: DerivedTerms] = [:]
+    var suppliedTerms = SuppliedTerms()
     var suppliedGeneration: UInt64 = 0
     /// The derived index's state, once it has been read. It lasts through the commands that only write records.
     var knownIndexState: DerivedIndexState??

@@ -46,7 +46,10 @@ final class AppliedMarks: Sendable {
                 offset: offset, replica: ReplicaID(words[1]), index: LogIndex(words[2]),
                 term: Term(words[3]))
             // A power loss may have left anything.
-            if bytes[offset...].starts(with: Self.encode(slot, of: group)) { found[group] = slot }
+            let isIntact: Bool = withUnsafeBytes(of: Self.encode(slot, of: group)) {
+                bytes[offset...].starts(with: $0)
+            }
+            if isIntact { found[group] = slot }
         }
         slots = Mutex((found, end))
     }
@@ -83,8 +86,10 @@ final class AppliedMarks: Sendable {
     }
 
     private func write(_ slot: Slot, of group: GroupID) {
-        let bytes: Bytes = Self.encode(slot, of: group)
-        guard pwrite(file, bytes, bytes.count, off_t(slot.offset)) != bytes.count,
+        let written: Int = withUnsafeBytes(of: Self.encode(slot, of: group)) {
+            pwrite(file, $0.baseAddress, $0.count, off_t(slot.offset))
+        }
+        guard written != Self.slotBytes,
             case let reason = String(cString: strerror(errno)),
             !hasWarned.exchange(true, ordering: .relaxed)
         else { return }
@@ -93,15 +98,17 @@ final class AppliedMarks: Sendable {
             metadata: ["path": "\(path)", "error": "\(reason)"])
     }
 
-    private static func encode(_ slot: Slot, of group: GroupID) -> Bytes {
-        var writer = ByteWriter(reserving: slotBytes)
-        writer.write(UInt64(group.rawValue))
-        writer.write(slot.replica.rawValue)
-        writer.write(slot.index.rawValue)
-        writer.write(slot.term.rawValue)
-        while writer.count < slotBytes - 4 { writer.write(UInt32(0)) }
-        let checksum: UInt32 = CRC32C.checksum(writer.bytes)
-        writer.write(checksum)
-        return writer.bytes
+    /// The words are little-endian, so their memory is the slot's bytes.
+    private static func encode(_ slot: Slot, of group: GroupID) -> SIMD8<UInt64> {
+        var words = SIMD8<UInt64>.zero
+        words[0] = UInt64(group.rawValue).littleEndian
+        words[1] = slot.replica.rawValue.littleEndian
+        words[2] = slot.index.rawValue.littleEndian
+        words[3] = slot.term.rawValue.littleEndian
+        let checksum: UInt32 = withUnsafeBytes(of: words) {
+            CRC32C.checksum(UnsafeRawBufferPointer(rebasing: $0[..<(slotBytes - 4)]))
+        }
+        words[7] = (UInt64(checksum) << 32).littleEndian
+        return words
     }
 }

@@ -16,9 +16,8 @@ extension ShardWriter {
         _ terms: [Bytes], at position: VersionPosition, _ packing: DerivedIndexState.Packing?
     ) {
         let prefix = layout.loosePrefix(epoch: packing?.epoch ?? 0)
-        for term in terms {
-            pending.put(KeyLayout.posting(term, position, after: prefix), LoosePosting.live)
-        }
+        let live: Bytes = LoosePosting.live
+        for term in terms { pending.put(KeyLayout.posting(term, position, after: prefix), live) }
     }
 
     /// Reads nothing.
@@ -38,9 +37,7 @@ extension ShardWriter {
         }
         // An index pass can retire terms of one version more than once.
         let row = layout.retired(key, epoch: packing.epoch, position, hash: hash.value)
-        pending.put(
-            row,
-            DerivedValue.encode(under: row) { $0.writeList(terms) { $0.writeLengthPrefixed($1) } })
+        pending.put(row, DerivedValue.encode(under: row) { $0.writeDerivedTerms(terms) })
     }
 
     /// Erases the postings that a key's versions have left in any tier. The key must have no entry.
