@@ -48,13 +48,15 @@ struct BatchEncoder: Sendable {
     }
 
     mutating func add(_ state: HardState, group: GroupID) {
-        var payload = ByteWriter()
-        if let vote = state.vote { payload.write(vote.rawValue) }
+        let vote: UInt64 = state.vote?.rawValue ?? 0
+        let voteBytes: Int = state.vote == nil ? 0 : MemoryLayout<UInt64>.size
         let header = RecordHeader(
-            length: RecordHeader.size + payload.count, kind: .hardState, group: group,
+            length: RecordHeader.size + voteBytes, kind: .hardState, group: group,
             term: state.term, index: state.commitIndex,
             detail: state.vote == nil ? 0 : RecordDetail.hasVote)
-        add(header, payload: payload.bytes)
+        withUnsafeBytes(of: vote.littleEndian) {
+            add(header, rawPayload: UnsafeRawBufferPointer(rebasing: $0[..<voteBytes]))
+        }
         note(.hardState(state), group)
     }
 
@@ -127,6 +129,10 @@ struct BatchEncoder: Sendable {
     }
 
     private mutating func add(_ header: RecordHeader, payload: Bytes) {
+        payload.withUnsafeBytes { add(header, rawPayload: $0) }
+    }
+
+    private mutating func add(_ header: RecordHeader, rawPayload payload: UnsafeRawBufferPointer) {
         reserveHeader()
         let offset = content.count
         identifiers.append(
@@ -189,7 +195,9 @@ struct BatchEncoder: Sendable {
         _ placement: Placement, batchSectors: Int, codec: SectorCodec
     ) -> Bytes {
         let parts = identifierSectors
-        var sectors = Bytes(repeating: 0, count: parts * Sector.size)
+        // `Bytes(repeating:count:)` would look up its type's metadata at each call.
+        var sectors = Bytes()
+        sectors.append(contentsOf: repeatElement(0, count: parts * Sector.size))
         sectors.withUnsafeMutableBytes { raw in
             for part in 0..<parts {
                 let first = part * IdentifierSector.capacity
@@ -203,7 +211,7 @@ struct BatchEncoder: Sendable {
                     durableSequence: placement.durableSequence,
                     batchSector: placement.firstSector, batchSectors: UInt32(batchSectors),
                     part: UInt16(part), parts: UInt16(parts), kind: placement.kind,
-                    identifiers: Array(some)
+                    identifiers: parts == 1 ? identifiers : Array(some)
                 ).store(into: sector)
                 codec.seal(
                     sector, number: placement.identifiersEnd - 1 - UInt32(part),

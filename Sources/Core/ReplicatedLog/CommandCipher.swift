@@ -4,7 +4,7 @@ import Primitives
 /// (docs/formats/encryption.md, "Raft log").
 ///
 /// Checksums cover the ciphertext, so torn writes and corruption are classified without a key.
-package protocol CommandCipher: Sendable {
+package protocol CommandCipher: AnyObject, Sendable {
     /// Must use a new nonce on every call, also for the same entry. A failure poisons the log.
     func seal(_ command: Bytes, of entry: EntryName) throws(LogDeviceError) -> Bytes
 

@@ -287,8 +287,15 @@ package final class ReplicatedLog: Sendable {
                 let id = part.group
                 let earlier: GroupOutline? = outlines.removeValue(forKey: id)
                 let isFirst = earlier == nil
-                if isFirst, table.groups.index(forKey: id) == nil { new += 1 }
-                var outline = earlier ?? GroupOutline(id, table.groups[id] ?? GroupIndex())
+                var outline: GroupOutline
+                if let earlier {
+                    outline = earlier
+                } else if let place = table.groups.index(forKey: id) {
+                    outline = GroupOutline(id, table.groups.values[place])
+                } else {
+                    outline = GroupOutline(id, GroupIndex())
+                    new += 1
+                }
                 orders.append((outline.take(part), isFirst && table.needsReset(id)))
                 // Only a later part can need it.
                 if orders.count < batch.count { outlines[id] = outline }

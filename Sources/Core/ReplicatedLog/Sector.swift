@@ -73,12 +73,13 @@ struct SectorCodec: Sendable {
     /// - Parameter identity: whose log it is; `nil` for the segment header alone, which must be
     ///   readable before the segment's owner and number are known.
     init(identity: LogIdentity?, segment: SegmentNumber) {
-        var writer = ByteWriter(reserving: 24)
-        writer.write(identity?.cluster.rawValue ?? 0)
-        writer.write(identity?.node.rawValue ?? 0)
-        writer.write(identity == nil ? 0 : segment.rawValue)
+        let cluster: UInt64 = identity?.cluster.rawValue ?? 0
+        let node: UInt64 = identity?.node.rawValue ?? 0
+        let number: UInt64 = identity == nil ? 0 : segment.rawValue
         var crc = CRC32C()
-        crc.update(writer.bytes)
+        withUnsafeBytes(of: (cluster.littleEndian, node.littleEndian, number.littleEndian)) {
+            crc.update($0)
+        }
         prefix = crc
     }
 

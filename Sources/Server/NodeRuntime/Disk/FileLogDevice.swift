@@ -29,8 +29,11 @@ package final class FileLogDevice: LogDevice {
     private let reserve: SpaceReserve?
     private let isReadOnly: Bool
     private let directory: File
-    private let open = Mutex<[SegmentNumber: File]>([:])
+    /// In the order of opening, so the segment that is being written is usually among the last.
+    private let open = Mutex<[(segment: SegmentNumber, file: File)]>([])
     private let ahead = Mutex(SpaceAhead())
+    /// The buffer of `prepare`. A new one would take a page fault for each of its pages.
+    private let stretch = Mutex<Bytes>([])
 
     /// Opens the directory, which is made when it is missing (its parent is not), and locks it.
     ///
@@ -98,7 +101,10 @@ package final class FileLogDevice: LogDevice {
             try Self.make(temporary, named: final, segment, bytes: bytes, header: header)
         }
         guard fsync(directory.descriptor) == 0 else { throw Self.failure(.create, segment, path) }
-        open.withLock { $0[segment] = file }
+        open.withLock { files in
+            files.removeAll { $0.segment == segment }
+            files.append((segment: segment, file: file))
+        }
     }
 
     /// Leaves nothing behind when it throws.
@@ -175,24 +181,27 @@ package final class FileLogDevice: LogDevice {
     package func prepare() throws(LogDeviceError) {
         guard let (segment, offset) = ahead.withLock({ $0.next() }) else { return }
         let file = try file(of: segment, for: .write)
-        var stretch = Bytes(repeating: 0, count: SpaceAhead.stretchBytes)
-        // Readahead would cache the stretch in large folios, and each small append and its sync visit every block
-        // of their folio. The advice changes no result, so its failure does not matter.
-        _ = posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_RANDOM)
-        let count = pread(file.descriptor, &stretch, stretch.count, off_t(offset))
-        _ = posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_NORMAL)
-        // Nothing is read behind the segment's end, or where the disk fails. A write may find no room on a
-        // file system that writes to new places. The log does without.
-        guard count > 0, stretch.withUnsafeBytes({ Sector.isZero($0) }),
-            pwrite(file.descriptor, stretch, count, off_t(offset)) > 0
-        else { return }
-        try sync(segment)
+        let isWritten: Bool = stretch.withLock { buffer -> Bool in
+            if buffer.isEmpty { buffer = Bytes(repeating: 0, count: SpaceAhead.stretchBytes) }
+            // Readahead would cache the stretch in large folios, and each small append and its sync visit every
+            // block of their folio. The advice changes no result, so its failure does not matter.
+            _ = posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_RANDOM)
+            let count: Int = pread(file.descriptor, &buffer, SpaceAhead.stretchBytes, off_t(offset))
+            _ = posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_NORMAL)
+            // Nothing is read behind the segment's end, or where the disk fails. A write may find no room on a
+            // file system that writes to new places. The log does without.
+            guard count > 0, buffer[..<count].withUnsafeBytes({ Sector.isZero($0) }) else {
+                return false
+            }
+            return pwrite(file.descriptor, buffer, count, off_t(offset)) > 0
+        }
+        if isWritten { try sync(segment) }
     }
 
     package func remove(_ segment: SegmentNumber) throws(LogDeviceError) {
         guard !isReadOnly else { return }
         let path = path(of: segment)
-        open.withLock { $0[segment] = nil }
+        open.withLock { files in files.removeAll { $0.segment == segment } }
         try withRoom(for: 0) { () throws(LogDeviceError) in
             guard unlink(path) == 0 else { throw Self.failure(.remove, segment, path) }
         }
@@ -246,17 +255,23 @@ package final class FileLogDevice: LogDevice {
     private func file(
         of segment: SegmentNumber, for operation: LogDeviceError.Operation
     ) throws(LogDeviceError) -> File {
-        if let known = open.withLock({ $0[segment] }) { return known }
+        if let known = open.withLock({ Self.find(segment, in: $0) }) { return known }
         let path = path(of: segment)
         let descriptor = Glibc.open(path, (isReadOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
         guard descriptor >= 0 else { throw Self.failure(operation, segment, path) }
         let file = File(descriptor: descriptor, path: path)
         // Two readers may both have opened it: the first stays, the other is closed.
-        return open.withLock { files in
-            let kept = files[segment] ?? file
-            files[segment] = kept
-            return kept
+        return open.withLock { files -> File in
+            if let first = Self.find(segment, in: files) { return first }
+            files.append((segment: segment, file: file))
+            return file
         }
+    }
+
+    private static func find(
+        _ segment: SegmentNumber, in files: [(segment: SegmentNumber, file: File)]
+    ) -> File? {
+        files.last(where: { $0.segment == segment })?.file
     }
 
     private static func names(in path: String) throws(LogDeviceError) -> [String] {
