@@ -160,7 +160,7 @@ def test_the_runtime_and_the_order_that_a_program_links(checkout, configuration,
     link = f'"$SWIFT_DRIVER_CLANG_EXEC" "$ROOT/.build/compilers/lib/swift/linux/swiftrt.o" -o "$SPINE_PRODUCTS/{program}"'
     words = checkout.run(f"configure {configuration}; with_compilers {configuration} sh -c '{link}'")
     assert words.startswith(f"{checkout.root}/toolchain/lib/{runtime}/linux/swiftrt.o ")
-    orders = [Path(word.partition("=")[2]).read_bytes() for word in words.split() if word.startswith("-Wl,--symbol-ordering-file=")]
+    orders = [(checkout.root / word.partition("=")[2]).read_bytes() for word in words.split() if word.startswith("-Wl,--symbol-ordering-file=")]
     assert orders == [(CLUSTER / "compilers/hot-functions.txt").read_bytes()] * ((configuration, program) == ("release", "spined"))
 
 
