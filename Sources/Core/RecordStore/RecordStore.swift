@@ -36,6 +36,12 @@ package final class RecordStore: Sendable {
         var isCommitting = false
         /// `ShardWriter.knownIndexState` at `state`.
         var indexState: DerivedIndexState??
+
+        /// Whether the state is trusted, and both it and the engine are at this entry.
+        func isSettled(at index: LogIndex, generation: UInt64) -> Bool {
+            trust == .trusted && !isCommitting && state.appliedIndex == index
+                && self.generation == generation
+        }
     }
 
     /// Takes up where the engine's `applied` row of the group stands, or at nothing.
@@ -317,16 +323,21 @@ package final class RecordStore: Sendable {
         let (index, generation) = shared.withLock { ($0.state.appliedIndex, $0.generation) }
         let view = try storage { () throws(StorageError) in try engine.makeReadView() }
         // If no commit has ended since the first look and none is in flight, the view has the state in memory.
-        let known: (state: AppliedState, index: DerivedIndexState??)? = shared.withLock { shared in
-            guard shared.trust == .trusted, !shared.isCommitting,
-                shared.state.appliedIndex == index, shared.generation == generation
-            else { return nil }
-            return (shared.state, shared.indexState)
+        let made: RecordReader? = shared.withLock { shared -> RecordReader? in
+            guard shared.isSettled(at: index, generation: generation) else { return nil }
+            return RecordReader(
+                view: view, at: shared.state, indexState: shared.indexState, of: self,
+                generation: generation, epoch: epoch)
         }
-        guard let known else { return try makeReader() }
-        return RecordReader(
-            view: view, at: known.state, indexState: known.index, of: self, generation: generation,
-            epoch: epoch)
+        guard let made else { return try makeReader() }
+        return made
+    }
+
+    /// Whether the reader is of this store, and a new one would have the same state.
+    package func isCurrent(_ reader: RecordReader) -> Bool {
+        guard reader.counter.isCurrent(in: keyCounts) else { return false }
+        let (index, generation): (LogIndex, UInt64) = (reader.appliedIndex, reader.generation)
+        return shared.withLock { $0.isSettled(at: index, generation: generation) }
     }
 
     func makeReaderOfAnyState(once: Bool = false) throws(RecordStoreError) -> RecordReader {

@@ -201,6 +201,21 @@ import WireProtocol
         }
     }
 
+    @Test func aReaderIsKeptNoLongerThanItsLoopRuns() async throws {
+        let store = try RecordStore(
+            engine: MemoryEngine(), group: KeyspaceID.default.group, keyspace: .default)
+        let (kept, loops) = (KeptReaders(), MultiThreadedEventLoopGroup(numberOfThreads: 1))
+        let reader: RecordReader = try store.makeQuickReader()
+        // The timer cannot fire while its loop runs this.
+        let loop: any EventLoop = loops.next()
+        let wasKept: Bool = try await loop.submit { () -> Bool in
+            kept.keep(reader, on: loop)
+            return kept.reader(of: store) != nil
+        }.get()
+        try await loops.shutdownGracefully()
+        #expect(wasKept && kept.reader(of: store) == nil)
+    }
+
     @Test func aMovedReadStaysInTheBacklog() {
         var backlog = Backlog()
         backlog.add()

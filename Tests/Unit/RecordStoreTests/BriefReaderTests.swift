@@ -27,6 +27,48 @@ import Testing
         #expect(throws: RecordStoreError.distrusted) { try shard.store.makeQuickReader() }
     }
 
+    @Test func itIsCurrentOnlyWhileItsStoreHasItsState() throws {
+        let (shard, twin) = (try Shard(), try Shard())
+        try shard.run(put("k", "1"))
+        try twin.run(put("k", "1"))
+        let first: RecordReader = try shard.store.makeQuickReader()
+        #expect(shard.store.isCurrent(first) && !twin.store.isCurrent(first))
+        try shard.run(put("k", "2"))
+        let second: RecordReader = try shard.store.makeQuickReader()
+        #expect(shard.store.isCurrent(second) && !shard.store.isCurrent(first))
+        shard.store.setTrust(.distrusted)
+        #expect(!shard.store.isCurrent(second))
+    }
+
+    @Test func itIsNotCurrentDuringACommit() throws {
+        let engine = InterruptedEngine()
+        let store = try RecordStore(engine: engine, group: .defaultKeyspace, keyspace: .default)
+        let reader: RecordReader = try store.makeQuickReader()
+        @Sendable func check() { #expect(!store.isCurrent(reader)) }
+        engine.afterCommit.withLock { $0 = check }
+        #expect(try store.apply([entry(1, .operation(put("k", "")))]).count == 1)
+    }
+
+    @Test func theKeysOfATermAreThoseThatAQueryFinds() throws {
+        let shard = try Shard()
+        var generator = SeededGenerator(seed: 26)
+        let terms: [IndexTerm] = ["a", "ab", "b"].map { term("t", $0) }
+        for _ in 0..<60 {
+            let key: String = "k\(Int.random(in: 0..<4, using: &generator))"
+            let chosen: Int = Int.random(in: 0...terms.count, using: &generator)
+            try shard.run(chosen == terms.count ? delete(key) : put(key, "", [terms[chosen]]))
+            let reader: RecordReader = try shard.store.makeQuickReader()
+            for wanted in terms {
+                let match = TermMatch(name: wanted.name, values: .exact(wanted.value))
+                let query = RecordQuery(clauses: [RecordQuery.Clause(anyOf: [match])], limit: 2)
+                let expected: [Bytes] = try reader.query(query).records.map(\.key)
+                #expect(try reader.keys(withTerm: wanted, limit: 2) == expected)
+            }
+        }
+        let past: RecordReader = try shard.store.makeQuickReader().at(revision: .initial)
+        #expect(try past.keys(withTerm: terms[0], limit: 2) == nil)
+    }
+
     @Test func aCommitThatOverlapsItIsSeenWhollyOrNotAtAll() throws {
         let engine = InterruptedEngine()
         let store = try RecordStore(engine: engine, group: .defaultKeyspace, keyspace: .default)

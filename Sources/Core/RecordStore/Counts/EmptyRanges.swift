@@ -107,10 +107,6 @@ extension RecordReader {
         counter.learn(name, rows, isEmpty: hasNone)
         return hasNone
     }
-
-    private var isClosed: Bool {
-        AppliedState.refusal(transfer.phase, restoreState?.progress) != nil
-    }
 }
 
 extension KeyLayout {

@@ -32,6 +32,11 @@ struct KeyCounter: Sendable {
     var keysWalked: Int { shared.limits.keysWalked }
     var changesTakenBack: Int { shared.limits.changesTakenBack }
 
+    /// Whether it uses these counts, and their epoch has not ended.
+    func isCurrent(in counts: SharedKeyCounts) -> Bool {
+        shared === counts && epoch == counts.epoch
+    }
+
     /// As `EmptyRanges.isEmpty`, for this view.
     func isEmpty(_ name: EmptyRanges.Name) -> Bool? { shared.isEmpty(name, at: index, epoch) }
 

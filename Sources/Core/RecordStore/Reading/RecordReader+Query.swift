@@ -34,6 +34,32 @@ extension RecordReader {
             return page.result
         }
     }
+
+    /// The keys of the first records that `query` finds by one term. It reads only the index.
+    ///
+    /// - Returns: nil if the index alone cannot tell.
+    package func keys(withTerm term: IndexTerm, limit: Int) throws(RecordReadFailure) -> [Bytes]? {
+        let match = TermMatch(name: term.name, values: .exact(term.value))
+        guard !isClosed, cut == nil, pendingTransactions.isEmpty,
+            TermCover.name(of: match, among: layout.retiredTerms) == nil
+        else { return nil }
+        let range: RawRange = layout.index(match)
+        var keys: [Bytes] = []
+        do throws(RecordStoreError) {
+            let rows: TableCursor = try tables.cursor(range)
+            while keys.count < limit, let row = rows.key {
+                var offset: Int = range.lower.count
+                guard let key = OrderedBytes.read(row, at: &offset), offset == row.count else {
+                    throw RecordStoreError.corruptRow(table: "index", nil)
+                }
+                keys.append(key)
+                try rows.advance()
+            }
+        } catch {
+            throw .store(error)
+        }
+        return keys
+    }
 }
 
 /// One page. The index tells of live records only, so a query of the past has two sources: the index

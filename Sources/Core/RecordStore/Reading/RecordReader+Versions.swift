@@ -26,6 +26,7 @@ extension RecordReader {
 
     /// Refuses a revision that a client has from the source of a restore, or from a deleted keyspace of this name.
     package func refuseSkipped(_ past: Revision) throws(RecordReadFailure) {
+        guard isClosed || checkedGaps.resumption(after: past) != nil else { return }
         try shard().refuseSkipped(past)
     }
 

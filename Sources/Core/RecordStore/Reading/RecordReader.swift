@@ -21,13 +21,24 @@ package struct RecordReader: Sendable {
     /// A request copies its reader many times, and the source holds many references that all threads count.
     private final class SharedSource: Sendable {
         let source: Source
+        let isClosed: Bool
+        let knowsIndexState: Bool
+        let gaps: SkippedRevisions
         let packing = Mutex<DerivedIndexState.Packing??>(.none)
 
-        init(_ source: Source) { self.source = source }
+        init(_ source: Source, startRevision: Revision) {
+            isClosed = source.state.refusal != nil
+            if case .some = source.indexState {
+                knowsIndexState = true
+            } else {
+                knowsIndexState = false
+            }
+            gaps = source.state.gaps(startRevision: startRevision)
+            self.source = source
+        }
     }
 
     private var shared: SharedSource
-    private let startRevision: Revision
     /// `RecordStore.generation` of what is read.
     package let generation: UInt64
     /// Whether anybody waits for what is read: asked now and then by what may go through many rows, which are ranges,
@@ -62,8 +73,7 @@ package struct RecordReader: Sendable {
             Source(
                 view: view, engine: store.engine, layout: store.layout, state: state,
                 indexState: indexState, counter: counter,
-                preparedCache: store.preparedCache))
-        startRevision = store.startRevision
+                preparedCache: store.preparedCache), startRevision: store.startRevision)
         self.generation = generation
     }
 
@@ -75,7 +85,14 @@ package struct RecordReader: Sendable {
     var preparedCache: PreparedCache { shared.source.preparedCache }
     private var state: AppliedState { _read { yield shared.source.state } }
 
+    /// Whether a restore or a transfer is filling the shard.
+    var isClosed: Bool { shared.isClosed }
+    /// As `AppliedState.gaps`.
+    var checkedGaps: SkippedRevisions { shared.gaps }
+
     var knownIndexState: DerivedIndexState?? { shared.source.indexState }
+    /// Whether `derivedState` reads no row.
+    package var knowsIndexState: Bool { shared.knowsIndexState }
     var rememberedPacking: DerivedIndexState.Packing?? { shared.packing.withLock { $0 } }
 
     /// Saves reading the index's state for each scan of postings.
@@ -111,7 +128,7 @@ package struct RecordReader: Sendable {
 
     /// What every read starts with.
     func shard() throws(RecordReadFailure) -> ShardView {
-        if let refusal = state.refusal, !(readsStandby && restoreProgress.isFollowing) {
+        if isClosed, !(readsStandby && restoreProgress.isFollowing), let refusal = state.refusal {
             throw .refused(refusal)
         }
         return uncheckedShard
@@ -122,7 +139,7 @@ package struct RecordReader: Sendable {
         ShardView(
             layout: layout, tables: tables, counter: counter, revision: state.revision,
             compactRevision: state.compactRevision, historyFloor: state.historyFloor,
-            skippedRevisions: state.gaps(startRevision: startRevision), isAwaited: isAwaited,
+            skippedRevisions: checkedGaps, isAwaited: isAwaited,
             moment: cut?.revision == state.revision ? nil : cut)
     }
 

@@ -19,6 +19,7 @@ final class LoopReads: Sendable {
 
     private let stores: KeyspaceRegistry
     private let pool: WorkerPool<ReadWork>
+    private let kept = KeptReaders()
     private let running = Atomic(0)
     private let isClosed = Atomic(false)
 
@@ -61,6 +62,7 @@ final class LoopReads: Sendable {
     func close() {
         isClosed.store(true, ordering: .sequentiallyConsistent)
         while running.load(ordering: .sequentiallyConsistent) > 0 { usleep(100) }
+        kept.dropAll()
     }
 
     private func postToPool(_ waiters: [ReadWaiter], of group: GroupID) {
@@ -75,11 +77,21 @@ final class LoopReads: Sendable {
             for waiter in waiters { waiter.run(.failure(.stopping)) }
             return
         }
+        guard let store = stores[group], let loop = waiters[0].loop,
+            let reader = briefReader(of: store, on: loop)
+        else { return postToPool(waiters, of: group) }
+        for waiter in waiters { waiter.serve(with: reader, of: group, in: stores) }
+    }
+
+    private func briefReader(of store: RecordStore, on loop: any EventLoop) -> RecordReader? {
+        if let reader = kept.reader(of: store) { return reader }
         var made: RecordReader?
         // A read thread meets any real failure again, and reports it.
-        guard Self.attempt({ made = try? stores[group]?.makeQuickReader() }), var reader = made
-        else { return postToPool(waiters, of: group) }
+        guard Self.attempt({ made = try? store.makeQuickReader() }), var reader = made else {
+            return nil
+        }
         reader.isBrief = true
-        for waiter in waiters { waiter.serve(with: reader, of: group, in: stores) }
+        kept.keep(reader, on: loop)
+        return reader
     }
 }
