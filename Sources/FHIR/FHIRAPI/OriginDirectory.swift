@@ -48,7 +48,9 @@ package struct OriginDirectory: Sendable {
                     String(decoding: $0.value, as: UTF8.self).split(separator: "\n").map(
                         String.init)
                 }
-                origins.all = Set(own + published).sorted()
+                // Each view compares the list with its own copy, which is quick while they share storage.
+                let all: [String] = Set(own + published).sorted()
+                if origins.all != all { origins.all = all }
                 if (records.first { $0.key == key }?.value ?? []) != value {
                     let put = PutRequest(key: key, value: value)
                     _ = try await store.submit(.operation(.put(put)), context).get().result.get()

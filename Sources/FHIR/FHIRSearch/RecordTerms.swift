@@ -29,10 +29,15 @@ package enum RecordTerms {
     }
 
     static func nhsNumber(_ number: String) -> IndexTerm {
-        IndexTerm(
-            name: Bytes("Patient.identifier|".utf8),
-            value: Bytes("\(NHSNumber.system)\0\(number)".utf8))
+        var value: Bytes = []
+        value.reserveCapacity(numberPrefix.count + number.utf8.count)
+        value += numberPrefix
+        value += number.utf8
+        return IndexTerm(name: numberName, value: value)
     }
+
+    private static let numberName: Bytes = Bytes("Patient.identifier|".utf8)
+    private static let numberPrefix: Bytes = Bytes("\(NHSNumber.system)\0".utf8)
 
     package struct Token {
         let system: String

@@ -25,7 +25,9 @@ package final class Resource: Sendable {
     /// The text of `tree`; nil if the record was parsed at once.
     package let index: CompactJSON?
     package let charge: Charge?
-    private let parsed = AtomicLazyReference<FHIRNode>()
+    /// nil if the tree was left to its first use, which sets `lateNode`.
+    private let firstNode: FHIRNode?
+    private let lateNode = Mutex<FHIRNode?>(nil)
 
     /// nil if the key names no resource, or the value is not JSON of that type and id. Key-value clients and earlier
     /// releases can store such records.
@@ -38,7 +40,9 @@ package final class Resource: Sendable {
             guard let tree = Self.parse(record.value, as: key, revision: record.modRevision),
                 let node = FHIRNode(resource: .object(tree))
             else { return nil }
-            _ = parsed.storeIfNil(node)
+            firstNode = node
+        } else {
+            firstNode = nil
         }
         self.record = record
         self.position = position
@@ -48,18 +52,27 @@ package final class Resource: Sendable {
     /// Without `meta.versionId` and `meta.lastUpdated`, which are the record's, and without secrets.
     package var tree: JSONObject { node.json.object ?? JSONObject() }
 
-    var node: FHIRNode { parsed.load() ?? parseIndexed() }
+    var node: FHIRNode { parsedNode ?? parseIndexed() }
+
+    private var parsedNode: FHIRNode? {
+        if let firstNode { return firstNode }
+        return lateNode.withLock { $0 }
+    }
 
     private func parseIndexed() -> FHIRNode {
         guard let json = index?.read({ $0.parsed }), let node = FHIRNode(resource: json) else {
             preconditionFailure("a \(key.type) has neither a tree nor an index")
         }
-        return parsed.storeIfNil(node)
+        return lateNode.withLock { late -> FHIRNode in
+            if let known = late { return known }
+            late = node
+            return node
+        }
     }
 
     /// An object with at least the members of `tree` that `select` returns. It saves parsing the others.
     func members(_ select: (CompactJSON.Value) -> JSONObject) -> JSONObject {
-        guard let index, parsed.load() == nil else { return tree }
+        guard let index, parsedNode == nil else { return tree }
         return index.read(select)
     }
 
@@ -73,7 +86,7 @@ package final class Resource: Sendable {
     init(_ other: Resource, at position: VersionPosition) {
         (record, key, index, charge) = (other.record, other.key, other.index, other.charge)
         self.position = position
-        if let node = other.parsed.load() { _ = parsed.storeIfNil(node) }
+        firstNode = other.parsedNode
     }
 
     /// - Throws: if a resource's record fails its checksum.

@@ -36,6 +36,10 @@ package final class SearchView {
     package let limits: SearchLimits
     /// Of `ownReader`.
     package let memo: StateMemo?
+    /// Whether `ownReader` shows exactly the applied entries: it has no cut, and meets no prepared write.
+    let readsAppliedState: Bool
+    /// Whether its own records have not changed since its revision.
+    let isCurrent: Bool
     package var indexState: DerivedIndexState? { memo?.indexState }
     package let definition: IndexDefinition?
     package let serviceTerms: ServiceTerms
@@ -124,27 +128,35 @@ package final class SearchView {
         definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
     ) throws {
         serviceTerms = terms
-        (ownReader, self.state, self.partitions) = (reader, partition, partitions)
+        ownReader = reader
+        (self.state, self.partitions) = (partition, partitions)
         let own = revision ?? reader.cut?.revision ?? reader.revision
         self.revision = own
         cut = reader.cut.flatMap { $0.revision == own ? $0 : nil } ?? RevisionCut(revision: own)
         self.limits = limits
-        try reader.checkReadable(self.revision)
-        let memo = try earlier.flatMap { $0.describes(reader) ? $0 : nil } ?? StateMemo(reader)
+        isCurrent = own == reader.revision
+        readsAppliedState = reader.cut == nil && reader.pendingTransactions.isEmpty
+        try reader.checkReadable(own)
+        let memo: StateMemo
+        if let earlier, earlier.describes(reader) {
+            memo = earlier
+            if !reader.knowsIndexState { reader.remember(packing: memo.indexState?.packing) }
+        } else {
+            memo = try StateMemo(reader) { (state: DerivedIndexState) throws -> IndexDefinition? in
+                if let definition { return try definition(state) }
+                return try reader.derivedDefinition().flatMap {
+                    IndexDefinition(decoding: $0, terms)
+                }
+            }
+        }
         self.memo = memo
-        let state = memo.indexState
-        reader.remember(packing: state?.packing)
-        let current = try state.flatMap(
-            definition ?? { _ in
-                try reader.derivedDefinition().flatMap { IndexDefinition(decoding: $0, terms) }
-            })
-        self.definition = current
-        indexed = state.flatMap { current?.complete(in: $0) }
+        self.definition = memo.definition
+        indexed = memo.indexed
         // Members may have different versions of a zone's rules. All use those that the index was built with.
-        let indexZone = current?.zone ?? zone
-        self.zone = indexZone.name == zone.name ? indexZone : zone
-        hasLocalDateTerms =
-            indexZone.name == zone.name && (state?.cursor == nil || current?.changesZone != true)
+        let indexZone: LocalZone = memo.definition?.zone ?? zone
+        let isSameZone: Bool = indexZone.name == zone.name
+        self.zone = isSameZone ? indexZone : zone
+        hasLocalDateTerms = isSameZone && !memo.isChangingZone
         try apply(policy)
     }
 
@@ -157,12 +169,9 @@ package final class SearchView {
         (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
         (ownReader, revision, memo, definition) = (nil, .none, nil, nil)
         cut = RevisionCut(revision: .none)
-        hasLocalDateTerms = true
+        (hasLocalDateTerms, isCurrent, readsAppliedState) = (true, true, false)
         try apply(policy)
     }
-
-    /// Whether its own records have not changed since its revision.
-    var isCurrent: Bool { revision == ownReader?.revision ?? revision }
 
     var nameMatching: NameMatching { matchesWholeNames ? .wholeValue : .words }
 

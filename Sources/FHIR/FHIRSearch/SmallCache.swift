@@ -1,15 +1,24 @@
 /// A dictionary that holds its first entry inline. Most requests concern one patient, and then it neither allocates
 /// nor hashes.
 struct SmallCache<Key: Hashable, Value> {
-    private var first: (key: Key, value: Value)?
+    private var firstKey: Key?
+    private var firstValue: Value?
     private var others: [Key: Value] = .init()
 
-    var count: Int { first == nil ? 0 : 1 + others.count }
+    var count: Int { firstKey == nil ? 0 : 1 + others.count }
 
-    subscript(key: Key) -> Value? { first?.key == key ? first?.value : others[key] }
+    subscript(key: Key) -> Value? {
+        guard let firstKey else { return nil }
+        return firstKey == key ? firstValue : others[key]
+    }
 
     mutating func set(_ value: Value, for key: Key) {
-        if first == nil || first?.key == key { first = (key, value) } else { others[key] = value }
+        if let firstKey, firstKey != key {
+            others[key] = value
+        } else {
+            firstKey = key
+            firstValue = .some(value)
+        }
     }
 }
 

@@ -5,19 +5,38 @@ import Synchronization
 
 /// The reads with which nearly every view begins, shared by the views of one applied index.
 package final class StateMemo: Sendable {
-    let indexState: DerivedIndexState?
+    /// A property of the state that is looked up once.
+    enum Fact: UInt8 { case hasNoPatients, hasNoIdentityRecords, hasAllIdentities, hasNoHoldMarker }
+
+    package let indexState: DerivedIndexState?
+    package let definition: IndexDefinition?
+    /// As `SearchView.indexed`.
+    let indexed: Set<UInt64>?
+    /// Whether a pass is replacing the date terms of another zone.
+    let isChangingZone: Bool
     private let mark: DigestMark
     private let generation: UInt64
     private let holds = Mutex<HoldMarker??>(.none)
-    private let identities = Mutex<Bool?>(nil)
+    /// Two bits for each fact: whether it is known, and whether it holds.
+    private let facts = Atomic<UInt8>(0)
     /// Each is empty, or the prefix of a type.
     private let indexedPrefixes = Mutex<[Bytes]>([])
 
-    init(_ reader: RecordReader) throws {
-        indexState = try reader.derivedState()
+    init(_ reader: RecordReader, definition decode: (DerivedIndexState) throws -> IndexDefinition?)
+        throws
+    {
+        let state: DerivedIndexState? = try reader.derivedState()
+        let current: IndexDefinition? = try state.flatMap(decode)
+        indexState = state
+        definition = current
+        indexed = state.flatMap { current?.complete(in: $0) }
+        isChangingZone = current?.changesZone == true && state?.cursor != nil
         mark = DigestMark(index: reader.appliedIndex, digest: reader.effectDigest)
         generation = reader.generation
     }
+
+    package var appliedIndex: LogIndex { mark.index }
+    package var isIndexed: Bool { indexed != nil }
 
     func describes(_ reader: RecordReader) -> Bool {
         mark.index == reader.appliedIndex && mark.digest == reader.effectDigest
@@ -34,11 +53,13 @@ package final class StateMemo: Sendable {
         return found
     }
 
-    func hasAllIdentities(_ reader: RecordReader) throws -> Bool {
-        let isShared: Bool = reader.cut == nil && describes(reader)
-        if isShared, let known = identities.withLock({ $0 }) { return known }
-        let found: Bool = try IdentityRecord.areComplete(in: reader)
-        if isShared { identities.withLock { $0 = found } }
+    fileprivate func recall(_ fact: Fact, or find: () throws -> Bool) rethrows -> Bool {
+        let knownBit: UInt8 = 1 << (2 * fact.rawValue)
+        let trueBit: UInt8 = knownBit << 1
+        let bits: UInt8 = facts.load(ordering: .relaxed)
+        if bits & knownBit != 0 { return bits & trueBit != 0 }
+        let found: Bool = try find()
+        _ = facts.bitwiseOr(found ? knownBit | trueBit : knownBit, ordering: .relaxed)
         return found
     }
 
@@ -50,5 +71,13 @@ package final class StateMemo: Sendable {
         let keys = try reader.unindexedKeys(prefix: prefix, failed: true, limit: limit)
         if keys.isEmpty { indexedPrefixes.withLock { $0.append(prefix) } }
         return keys
+    }
+}
+
+extension SearchView {
+    /// - Parameter find: looks the fact up with `ownReader`, unless another view of the same state has done so.
+    func recall(_ fact: StateMemo.Fact, or find: () throws -> Bool) rethrows -> Bool {
+        guard readsAppliedState, let memo else { return try find() }
+        return try memo.recall(fact, or: find)
     }
 }

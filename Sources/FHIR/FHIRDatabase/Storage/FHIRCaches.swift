@@ -7,15 +7,8 @@ import Synchronization
 
 /// What a node has derived from the stored definitions.
 package final class FHIRCaches: Sendable {
-    private struct Index {
-        var state: DerivedIndexState?
-        var definition: IndexDefinition?
-        var memo: StateMemo?
-        var isReady = false
-        var appliedIndex = LogIndex.zero
-    }
-
-    private let index = Mutex(Index())
+    /// Of the newest state that a view has had.
+    private let memo = Mutex<StateMemo?>(nil)
     /// Valid for the revisions from `from` through `through`.
     private let profiles = Mutex(
         (cache: LoadedDefinitions(), from: Revision.none, through: Revision.none))
@@ -76,10 +69,10 @@ package final class FHIRCaches: Sendable {
     }
 
     /// The definition to compute a write's terms with. If it is stale, the store indexes the write later.
-    package var definition: IndexDefinition? { index.withLock { $0.definition } }
+    package var definition: IndexDefinition? { memo.withLock { $0?.definition } }
     /// As of the last view.
-    package var isIndexReady: Bool { index.withLock { $0.isReady } }
-    package var isIndexRebuilding: Bool { index.withLock { $0.state?.cursor != nil } }
+    package var isIndexReady: Bool { memo.withLock { $0?.isIndexed == true } }
+    package var isIndexRebuilding: Bool { memo.withLock { $0?.indexState?.cursor != nil } }
 
     func makeView(
         _ reader: RecordReader, policy: ViewPolicy, at revision: Revision?,
@@ -88,21 +81,20 @@ package final class FHIRCaches: Sendable {
     ) throws
         -> SearchView
     {
-        let known = index.withLock { $0 }
+        let known: StateMemo? = memo.withLock { $0 }
         let view = try SearchView(
             reader, policy: policy, at: revision, in: partition, among: partitions, limits: limits,
-            zone: zone, terms: terms, earlier: known.memo
+            zone: zone, terms: terms, earlier: known
         ) { state in
-            if known.state?.pass == state.pass { return known.definition }
+            if let known, known.indexState?.pass == state.pass { return known.definition }
             return try reader.derivedDefinition().flatMap { IndexDefinition(decoding: $0, terms) }
         }
         view.flaws = flaws.withLock { $0 }.map(FlawReads.init)
-        if view.memo === known.memo { return view }
-        let seen = Index(
-            state: view.indexState, definition: view.definition, memo: view.memo,
-            isReady: view.isIndexed,
-            appliedIndex: reader.appliedIndex)
-        index.withLock { if $0.appliedIndex <= seen.appliedIndex { $0 = seen } }
+        guard let seen = view.memo, seen !== known else { return view }
+        memo.withLock { newest in
+            let index: LogIndex = newest?.appliedIndex ?? LogIndex.zero
+            if index <= seen.appliedIndex { newest = seen }
+        }
         return view
     }
 

@@ -38,8 +38,13 @@ package enum CrossCheck: Sendable {
             }
             var list: Bytes = names ?? members["name"]?.serialized() ?? []
             if let gender = CrossCheck.gender(members["gender"]) {
-                let start: Bytes = list.count > 2 ? list.dropLast() + ",".utf8 : Bytes("[".utf8)
-                list = start + #"{"gender":"\#(gender)"}]"#.utf8
+                if list.count > 2 {
+                    list[list.count - 1] = UInt8(ascii: ",")
+                } else {
+                    list = [UInt8(ascii: "[")]
+                }
+                let element: String = #"{"gender":"\#(gender)"}]"#
+                list += element.utf8
             }
             self.init(
                 birthDate: members["birthDate"]?.string, names: list, hasBirthOrder: isSibling)

@@ -16,6 +16,11 @@ package final class HoldReads {
 
     /// - Parameter isOptimistic: disregards a settled marker. The view must then run again if it `hasMetReview`.
     static func of(_ view: SearchView, isOptimistic: Bool) throws -> HoldReads? {
+        if view.state == nil, view.partitions == nil, view.readsAppliedState,
+            try view.recall(.hasNoHoldMarker, or: { try view.memo?.holdMarker(view.reader) == nil })
+        {
+            return nil
+        }
         let marker: HoldMarker? = try (view.state?.newest ?? view.ownReader).flatMap {
             try view.memo?.holdMarker($0)
         }

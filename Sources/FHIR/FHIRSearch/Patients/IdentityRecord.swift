@@ -135,9 +135,13 @@ extension PatientRecords {
         if let known = identityRecords[name] { return known }
         // Without Patients no record can be missing, although a small base has no marker.
         func isComplete(in view: SearchView) throws -> Bool {
-            try hasNoPatients() || view.memo?.hasAllIdentities(view.reader) == true
+            if try hasNoPatients() { return true }
+            guard view.memo != nil else { return false }
+            return try view.recall(.hasAllIdentities) {
+                try IdentityRecord.areComplete(in: view.reader)
+            }
         }
-        if try view.hasNoVersions(under: IdentityRecord.prefix) {
+        if try view.hasNoIdentityRecords() {
             return FoundIdentity(record: IdentityRecord(), isComplete: try isComplete(in: view))
         }
         let key: Bytes = IdentityRecord.key(name)

@@ -39,21 +39,27 @@ extension PatientRecords {
             .filter { $0 != number }
     }
 
-    /// Whether one query shows that a valid NHS number has no `otherPatients`. It parses no Patient, and does not depend
+    /// Whether one seek shows that a valid NHS number has no `otherPatients`. It parses no Patient, and does not depend
     /// on the view's policy. It is false in a partitioned base, and in a run of the view that will be repeated.
     package func isUnshared(_ number: String) throws -> Bool {
         guard view.traits.isAllLocal, view.state == nil, view.registry?.missing.isEmpty != false,
             let reader = view.ownReader
         else { return false }
         if try hasNoPatients() { return true }
-        let found: [Record] = try reader.query(
-            Self.query(for: [RecordTerms.nhsNumber(number)], limit: 2)
-        ).records
-        guard let first = found.first else { return true }
-        guard found.count == 1, first.key == LocalReference(type: "Patient", id: number).key,
-            first.matchesChecksum
-        else { return false }
-        try view.charge(SearchLimits.resourceWork + first.value.count / 256)
+        guard let keys = try reader.keys(withTerm: RecordTerms.nhsNumber(number), limit: 2) else {
+            return false
+        }
+        guard let key = keys.first else { return true }
+        guard keys.count == 1, key == SearchView.patientKey(number) else { return false }
+        let bytes: Int
+        if let known = patientsByID[number], let patient = known {
+            // Its checksum was compared when it was read.
+            bytes = patient.record.value.count
+        } else {
+            guard let record = try reader.record(key), record.matchesChecksum else { return false }
+            bytes = record.value.count
+        }
+        try view.charge(SearchLimits.resourceWork + bytes / 256)
         return true
     }
 

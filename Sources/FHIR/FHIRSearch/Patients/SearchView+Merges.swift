@@ -18,12 +18,18 @@ extension SearchView {
     }
 
     /// True only if the base has never had a Patient, as is usual where the registry is in another base.
-    func hasNoPatients() throws -> Bool { try hasNoVersions(under: Self.patientPrefix) }
+    func hasNoPatients() throws -> Bool {
+        try hasNoVersions(under: Self.patientPrefix, .hasNoPatients)
+    }
+
+    func hasNoIdentityRecords() throws -> Bool {
+        try hasNoVersions(under: IdentityRecord.prefix, .hasNoIdentityRecords)
+    }
 
     /// As `RecordReader.hasNoVersions`, for the whole base.
-    func hasNoVersions(under prefix: Bytes) throws -> Bool {
-        guard partitions == nil, state == nil, let ownReader else { return false }
-        return try ownReader.hasNoVersions(under: prefix)
+    private func hasNoVersions(under prefix: Bytes, _ fact: StateMemo.Fact) throws -> Bool {
+        guard partitions == nil, state == nil else { return false }
+        return try recall(fact) { try ownReader?.hasNoVersions(under: prefix) ?? false }
     }
 
     /// False if the index proves that no Patient has a `link` that `PatientIdentity.target` resolves to this id.

@@ -6,16 +6,22 @@ import Sealing
 
 /// One state of the base, as a facade reads it. Resources come out of it sealed, and its reads are not audited.
 package struct FacadeView {
+    /// What the last run of a view leaves for its task. They never use it at the same time.
+    final class Run: @unchecked Sendable {
+        /// The first NHS number that `patient` has looked up. The request is usually about it.
+        var subject: String?
+        var failure: (any Error)?
+    }
+
     let unscreened: SearchView
     private let warnings: FacadeWarnings
-    /// The first NHS number that `patient` has looked up. The request is usually about it.
-    private let subject: ResultSlot<String>
+    private let run: Run
 
     /// See `SealedResource.content`.
     package var content: Sealed<SearchView> { Sealed(unscreened) }
 
-    init(_ view: SearchView, _ warnings: FacadeWarnings, subject: ResultSlot<String>) {
-        (unscreened, self.warnings, self.subject) = (view, warnings, subject)
+    init(_ view: SearchView, _ warnings: FacadeWarnings, run: Run) {
+        (unscreened, self.warnings, self.run) = (view, warnings, run)
     }
 
     // MARK: Patients
@@ -24,7 +30,7 @@ package struct FacadeView {
     ///
     /// - Parameter withDetails: for `ResourceStore.doubt`. They take no further read.
     package func patient(_ number: String, withDetails: Bool = false) throws -> ResolvedPatient {
-        if subject.value == nil { subject.value = number }
+        if run.subject == nil { run.subject = number }
         var patient: ResolvedPatient = try relative(number, withDetails: withDetails)
         guard unscreened.hasMetMarks else { return patient }
         let marks: [RecoveryHold.Reason] =

@@ -185,29 +185,29 @@ package struct ResourceStore: Sendable {
     private func withView(hints: ReadHints, _ body: @escaping @Sendable (FacadeView) throws -> Void)
         async throws
     {
-        let (failure, subject) = (ResultSlot<any Error>(), ResultSlot<String>())
+        let run = FacadeView.Run()
         let audit: RequestAudit? = listsPatients ? nil : service.audit
         try await service.db.withBriefView(base: base, hints: hints) { [warnings] view in
             defer {
                 if view.holdReads?.hasWithheld == true { warnings.add(notice: HoldScreen.notice) }
             }
-            failure.value = nil
-            subject.value = nil
-            let shown = FacadeView(view, warnings, subject: subject)
+            run.failure = nil
+            run.subject = nil
+            let shown = FacadeView(view, warnings, run: run)
             do { try body(shown) } catch
                 where !(error is SearchError || error is RecordReadFailure)
             {
-                failure.value = error
+                run.failure = error
             }
-            if let number = subject.value.take(), audit?.wantsToKnowIfUnshared(number) == true,
+            if let number = run.subject.take(), audit?.wantsToKnowIfUnshared(number) == true,
                 try view.patientRecords.isUnshared(number)
             {
-                subject.value = number
+                run.subject = number
             }
         }
         // The reads of an earlier run may have been cut short.
-        if let number = subject.value { audit?.noteUnshared(number) }
-        if let error = failure.value { throw error }
+        if let number = run.subject { audit?.noteUnshared(number) }
+        if let error = run.failure { throw error }
     }
 
     /// One page of a FHIR search. Unlike a view's search, it has no limit on the matches in other partitions.
