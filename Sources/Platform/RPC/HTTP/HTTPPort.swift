@@ -17,6 +17,8 @@ final class HTTPPort: Sendable {
     private static let frameBytesMax: Int = 16 << 10
 
     let service: any HTTPService
+    /// Calls `service` without copying it.
+    let serve: @Sendable (ServerExchange) -> Void
     let memory: MemoryBudget
     let idleTimeout: TimeAmount
     /// Between requests. A proxy must be the first to close, or its next request may meet a closed socket.
@@ -33,6 +35,7 @@ final class HTTPPort: Sendable {
     ) {
         let options: HTTPServiceOptions = service.options
         (self.service, self.memory, self.isShuttingDown) = (service, memory, isShuttingDown)
+        serve = { service.serve($0) }
         (idleTimeout, lingerTime) = (options.idleTimeout.timeAmount, options.lingerTime.timeAmount)
         (isOnlyService, headLimits) = (options.isOnlyService, options.headLimits)
     }
@@ -47,10 +50,7 @@ final class HTTPPort: Sendable {
         let decoder = RequestDecoder(limits)
         let connection = HTTPConnection(
             self, on: channel, certificateName: certificateName, refusal: refusal, decoder: decoder)
-        // The decoder keeps an unfinished field, and everything that follows CONNECT.
-        let decoding = ByteToMessageHandler(
-            decoder, maximumBufferSize: 2 * limits.maxHeaderFieldSize)
-        try channel.pipeline.syncOperations.addHandlers(connection.meter, decoding, connection)
+        try channel.pipeline.syncOperations.addHandlers(decoder, connection)
     }
 
     /// For an HTTP/2 request. The decoder of HTTP/1.x applies the limits itself.
