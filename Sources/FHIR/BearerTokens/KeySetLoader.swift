@@ -22,6 +22,8 @@ final class KeySetLoader: Sendable {
         var bytes: [UInt8] = []
         var loadedAt: ContinuousClock.Instant?
         var attemptedAt: ContinuousClock.Instant?
+        /// Until then no regular reload is due. nil after a failure.
+        var freshUntil: ContinuousClock.Instant?
         var reload: Task<Void, Never>?
         /// From the provider's `Retry-After`.
         var notBefore: ContinuousClock.Instant?
@@ -79,7 +81,13 @@ final class KeySetLoader: Sendable {
 
     /// The generation of `keys()`; nil if that would wait, or return nil.
     func currentGeneration() -> Int? {
-        let (keys, awaited) = poll(isKeyMissing: false, at: clock())
+        let now = clock()
+        let fresh: Int? = state.withLock { state -> Int? in
+            guard let end = state.freshUntil, now < end else { return nil }
+            return state.keys?.generation
+        }
+        if let fresh { return fresh }
+        let (keys, awaited) = poll(isKeyMissing: false, at: now)
         return awaited == nil ? keys?.generation : nil
     }
 
@@ -130,7 +138,7 @@ final class KeySetLoader: Sendable {
             let response = (error as? KeySetSource.Refusal)?.response
             let kind = response.map { "\($0.status)" } ?? cause
             let isNew = state.withLock { state in
-                defer { (state.failure, state.reload) = (kind, nil) }
+                defer { (state.failure, state.reload, state.freshUntil) = (kind, nil, nil) }
                 state.notBefore = response?.retryAfter.map {
                     clock() + min($0, Self.requestedWaitMax)
                 }
@@ -155,6 +163,7 @@ final class KeySetLoader: Sendable {
     private func install(_ set: KeySet, _ bytes: [UInt8]) {
         let isNew = state.withLock { state in
             (state.loadedAt, state.failure, state.reload) = (clock(), nil, nil)
+            state.freshUntil = state.attemptedAt?.advanced(by: interval)
             guard state.bytes != bytes else { return false }
             state.keys = Keys(set: set, generation: (state.keys?.generation ?? 0) + 1)
             state.bytes = bytes

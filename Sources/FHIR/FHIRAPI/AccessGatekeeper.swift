@@ -14,7 +14,7 @@ import WireProtocol
 
 /// Puts one FHIR base behind the cluster's access control. A caller has either a JWT from the identity provider, or a
 /// login token of one of the cluster's users.
-package struct AccessGatekeeper: FHIRGatekeeper {
+package final class AccessGatekeeper: FHIRGatekeeper {
     /// What a body without a declared length counts for among a user's bytes in flight.
     private static let chunkedBodyBytes = 1 << 20
 
@@ -114,11 +114,13 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         _ request: FHIRAdmissionRequest, token: String?,
         verified: Result<VerifiedToken, BearerError>?, under standing: AccessController.Standing
     ) -> Result<FHIRAdmission, FHIRDenial> {
-        // Only the cluster's own users are still to be named in the trace.
-        let trace: RequestTrace? = verified == nil ? RequestTrace.current : nil
-        let context = RequestContext(
-            HTTPRequestOrigin(peer: request.peer, requestID: request.requestID, trace: trace),
-            keyspace: keyspace)
+        // A JWT's caller needs it only for a denial. Only the cluster's own users are still to be named in the trace.
+        func context() -> RequestContext {
+            RequestContext(
+                HTTPRequestOrigin(
+                    peer: request.peer, requestID: request.requestID,
+                    trace: verified == nil ? RequestTrace.current : nil), keyspace: keyspace)
+        }
         let bytes =
             request.declaredBodyBytes ?? (request.method == "GET" ? 0 : Self.chunkedBodyBytes)
         let admitted: Admission
@@ -126,7 +128,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             admitted = try access.admitToFHIR(
                 token.map(Credentials.token) ?? .missing,
                 external: verified?.map(\.actor).mapError { _ in .invalidToken },
-                under: standing, bytes: bytes, patients: request.patients, context)
+                under: standing, bytes: bytes, patients: request.patients, context())
         } catch {
             if case .failure(let cause) = verified, error == .invalidToken {
                 return .failure(FHIRDenial(.unauthenticated, cause.description))
@@ -134,12 +136,10 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             return .failure(FHIRDenial(error))
         }
         guard let principal = admitted.principal else { return .success(open) }
-        let (reads, writes) = (
-            admitted.auditsReads(of: keyspace), admitted.auditsWrites(of: keyspace)
-        )
+        let (reads, writes): (Bool, Bool) = admitted.auditing(of: keyspace)
         let claims: VerifiedToken? = try? verified?.get()
         let grant: SMARTGrant = claims?.grant ?? SMARTGrant(principal.privileges, in: keyspace)
-        let roles: Set<String> = admitted.roles
+        let roles: Set<String> = claims == nil ? admitted.roles : []
         var detail: AuditDetail =
             if let claims, roles.isEmpty, request.statedOrganisation == nil {
                 claims.caller
@@ -148,12 +148,11 @@ package struct AccessGatekeeper: FHIRGatekeeper {
                     claimed: claims?.parties, roles: roles, grant,
                     statedOrganisation: request.statedOrganisation)
             }
-        detail[.statedRole] = request.statedRole
-        var admission = FHIRAdmission(
+        if let role = request.statedRole { detail[.statedRole] = role }
+        let admission = FHIRAdmission(
             actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
-            auditDetail: detail, ticket: admitted)
-        admission.isClusterUser = claims == nil
-        admission.policy = standing.enforcesRecordPolicy ? .enforced : .counting
+            policy: standing.enforcesRecordPolicy ? .enforced : .counting,
+            isClusterUser: claims == nil, auditDetail: detail, ticket: admitted)
         return unlessAuditIsFull(admission, request)
     }
 
@@ -169,7 +168,8 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     package func authorizeExpunge(_ admission: FHIRAdmission, resource: String) async -> FHIRDenial?
     {
         guard let ticket = admission.ticket as? Admission else { return nil }
-        return await access.prepareExpunge(of: resource, ticket, context).map(FHIRDenial.init)
+        return await access.prepareExpunge(of: resource, ticket, currentContext).map(
+            FHIRDenial.init)
     }
 
     /// A JWT's scopes were stored with the Subscription. The cluster cannot learn that the provider has withdrawn them.
@@ -215,7 +215,12 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     package func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) async -> FHIRDenial? {
         let kind: AuditEntry.Kind = event.isDenied ? .denied : event.isWrite ? .write : .read
         var entry = AuditEntry(
-            kind, actor: admission.actor, operation: "FHIR/" + event.interaction, context)
+            kind, actor: admission.actor ?? "", operation: "FHIR/" + event.interaction,
+            keyspace: keyspace)
+        if let caller = FHIRCaller.current {
+            entry.address = StoreAPI.Caller(peer: caller.peer).address ?? ""
+            entry.requestID = caller.requestID ?? ""
+        }
         entry.outcome =
             event.isDenied
             ? AccessDenial.permissionDenied(.method).code
@@ -287,7 +292,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         }
     }
 
-    private var context: RequestContext {
+    private var currentContext: RequestContext {
         let caller = FHIRCaller.current
         return RequestContext(
             HTTPRequestOrigin(peer: caller?.peer, requestID: caller?.requestID), keyspace: keyspace)

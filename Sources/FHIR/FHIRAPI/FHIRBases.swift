@@ -45,13 +45,19 @@ package final class FHIRBases: FHIRBaseDirectory {
     /// Indexes a base and delivers its notifications, until the task is cancelled. The records have no access control.
     package typealias Work = @Sendable (FHIRBase, any RecordService) async -> Void
 
-    private struct Served {
+    private final class Served: Sendable {
         /// nil for the built-in base.
-        var replica: ReplicaID?
-        var base: FHIRBase
+        let replica: ReplicaID?
+        let base: FHIRBase
         /// Without access control.
-        var records: any RecordService
-        var work: Task<Void, Never>
+        let records: any RecordService
+        let work: Task<Void, Never>
+
+        init(
+            replica: ReplicaID?, base: FHIRBase, records: any RecordService, work: Task<Void, Never>
+        ) {
+            (self.replica, self.base, self.records, self.work) = (replica, base, records, work)
+        }
     }
 
     private static let interval: Duration = .milliseconds(200)
@@ -263,7 +269,7 @@ package final class FHIRBases: FHIRBaseDirectory {
     private func location(of keyspace: KeyspaceID) -> FHIRBaseLocation {
         switch store.location(of: keyspace) {
         case .here:
-            replica(of: keyspace).map { .here($0) }
+            (startedBase(of: keyspace) ?? replica(of: keyspace)).map { .here($0) }
                 ?? .unavailable(reason: "this member no longer serves the base")
         case .elsewhere(let nodes): .elsewhere(nodes.compactMap(member.connection))
         case .unknown: partitionedBase(keyspace).map { .here($0) } ?? .unknown
@@ -308,6 +314,15 @@ package final class FHIRBases: FHIRBaseDirectory {
         }
     }
 
+    /// For a keyspace that is here. It returns nil unless the base has been started on the present replica.
+    private func startedBase(of keyspace: KeyspaceID) -> FHIRBase? {
+        let present: ReplicaID? = keyspace.isPlaced ? member.replica(keyspace) : nil
+        guard let known = served.withLock({ $0?[keyspace] }), known.replica == present else {
+            return nil
+        }
+        return known.base
+    }
+
     /// nil if this member has no replica. A new replica, which may be of a new keyspace with the same name, gets new caches.
     private func replica(of keyspace: KeyspaceID) -> FHIRBase? {
         served.withLock { served in
@@ -339,12 +354,12 @@ package final class FHIRBases: FHIRBaseDirectory {
             caches: FHIRCaches(hasIndexer: true))
         if keyspace.isShard {
             guard let whole = partitionedBase(keyspace.whole)?.partitioned else { return nil }
-            (base.partitioned, base.partition) = (
-                whole, keyspace.name.split(separator: ".").last.flatMap { Int($0) }
-            )
+            base.partitioned = whole
+            base.partition = keyspace.name.split(separator: ".").last.flatMap { Int($0) }
         }
         let direct = StoreRecordService(store: store, keyspace: keyspace, isServed: isServed)
-        (base.directRecords, base.directory) = (direct, self)
+        base.directRecords = direct
+        base.directory = self
         // Detached, because a request may be the first to find the replica, and the work is not done for its caller.
         return Served(
             replica: replica, base: base, records: direct,

@@ -6,29 +6,67 @@ import RecordModel
 package struct FHIRBase: Sendable {
     package static let builtInName = "fhir"
 
-    /// The keyspace's name, which is also the first segment of the base's paths.
-    package let name: String
-    package let records: any RecordService
-    package let gatekeeper: (any FHIRGatekeeper)?
-    package let caches: FHIRCaches
-    /// As in `DatabaseSettings`. Every member serves a partitioned base, with or without replicas.
-    package var partitioned: PartitionedBase?
-    package var partition: Int?
-    /// `records` without access control, for lookups on behalf of another base.
-    package var directRecords: any RecordService
-    /// Finds the cluster's other bases.
-    package var directory: (any FHIRBaseDirectory)?
-    package let derived = DerivedValues()
+    private struct Parts: Sendable {
+        let name: String
+        let records: any RecordService
+        let gatekeeper: (any FHIRGatekeeper)?
+        let caches: FHIRCaches
+        let derived: DerivedValues
+        var directRecords: any RecordService
+        var partitioned: PartitionedBase?
+        var partition: Int?
+        var directory: (any FHIRBaseDirectory)?
+    }
+
+    /// A request copies its base many times, so the parts share one reference.
+    private final class Box: Sendable {
+        let parts: Parts
+
+        init(_ parts: Parts) { self.parts = parts }
+    }
+
+    private var box: Box
 
     package init(
         name: String, records: any RecordService, gatekeeper: (any FHIRGatekeeper)?,
         caches: FHIRCaches
     ) {
-        self.name = name
-        self.records = records
-        directRecords = records
-        self.gatekeeper = gatekeeper
-        self.caches = caches
+        box = Box(
+            Parts(
+                name: name, records: records, gatekeeper: gatekeeper, caches: caches,
+                derived: DerivedValues(), directRecords: records))
+    }
+
+    /// The keyspace's name, which is also the first segment of the base's paths.
+    package var name: String { box.parts.name }
+    package var records: any RecordService { box.parts.records }
+    package var gatekeeper: (any FHIRGatekeeper)? { box.parts.gatekeeper }
+    package var caches: FHIRCaches { box.parts.caches }
+    package var derived: DerivedValues { box.parts.derived }
+    /// As in `DatabaseSettings`. Every member serves a partitioned base, with or without replicas.
+    package var partitioned: PartitionedBase? {
+        get { box.parts.partitioned }
+        set { change { $0.partitioned = newValue } }
+    }
+    package var partition: Int? {
+        get { box.parts.partition }
+        set { change { $0.partition = newValue } }
+    }
+    /// `records` without access control, for lookups on behalf of another base.
+    package var directRecords: any RecordService {
+        get { box.parts.directRecords }
+        set { change { $0.directRecords = newValue } }
+    }
+    /// Finds the cluster's other bases.
+    package var directory: (any FHIRBaseDirectory)? {
+        get { box.parts.directory }
+        set { change { $0.directory = newValue } }
+    }
+
+    private mutating func change(_ body: (inout Parts) -> Void) {
+        var parts: Parts = box.parts
+        body(&parts)
+        box = Box(parts)
     }
 
     /// The names under which the audit log records a person. The lookup itself is not audited.

@@ -12,7 +12,7 @@ struct FHIRService: Sendable {
     /// A request copies its service many times, and the settings hold dozens of references.
     private let shared: SharedSettings
 
-    private final class SharedSettings: Sendable {
+    fileprivate final class SharedSettings: Sendable {
         let settings: FHIRServerSettings
         let facades: [MountedFacade]
 
@@ -21,12 +21,15 @@ struct FHIRService: Sendable {
         }
     }
 
-    /// A base's service, with the settings that it was derived from.
-    private final class Derived: Sendable {
-        let source: SharedSettings
+    /// A service behind one reference, which is cheap to copy.
+    final class Stored: Sendable {
         let service: FHIRService
+        /// The settings from which `serving` has derived it.
+        fileprivate let source: SharedSettings?
 
-        init(_ service: FHIRService, from source: SharedSettings) {
+        convenience init(_ service: FHIRService) { self.init(service, from: nil) }
+
+        fileprivate init(_ service: FHIRService, from source: SharedSettings?) {
             (self.service, self.source) = (service, source)
         }
     }
@@ -54,15 +57,17 @@ struct FHIRService: Sendable {
 
     /// The service of another base. The base keeps one for each owner until the settings change, because deriving it
     /// copies them all.
-    func serving(_ base: FHIRBase, for owner: AnyObject) -> FHIRService {
+    func serving(_ base: FHIRBase, for owner: AnyObject) -> Stored {
         let key = ObjectIdentifier(owner)
-        if let known = base.derived[key].map({ unsafeDowncast($0, to: Derived.self) }),
+        if let known = base.derived[key].map({ unsafeDowncast($0, to: Stored.self) }),
             known.source === shared
         {
-            return known.service
+            return known
         }
-        let made = FHIRService(records: base.records, settings: settings.of(base), newID: db.newID)
-        base.derived[key] = Derived(made, from: shared)
+        let made = Stored(
+            FHIRService(records: base.records, settings: settings.of(base), newID: db.newID),
+            from: shared)
+        base.derived[key] = made
         return made
     }
 

@@ -52,15 +52,15 @@ extension FHIRResponder {
     /// Only for the responder that a listener was made with.
     var current: FHIRResponder {
         guard let generation = service.settings.updates.generation else { return self }
-        var responder = self
-        responder.service = listener.updated.withLock { known in
+        let stored: FHIRService.Stored = listener.updated.withLock { known in
             if let known, known.generation >= generation { return known.service }
-            let updated = FHIRService(
-                records: service.db.replica.records, settings: service.settings.current,
-                newID: service.db.newID)
+            let updated = FHIRService.Stored(
+                FHIRService(
+                    records: service.db.replica.records, settings: service.settings.current,
+                    newID: service.db.newID))
             known = (generation, updated)
             return updated
         }
-        return responder
+        return FHIRResponder(stored, of: listener)
     }
 }

@@ -183,13 +183,13 @@ extension AccessController {
     package func admitToFHIR(
         _ credentials: Credentials, external: Result<String, AccessDenial>?,
         under standing: Standing,
-        bytes: Int, patients: () -> [String] = { [] }, _ context: RequestContext
+        bytes: Int, patients: () -> [String] = { [] }, _ context: @autoclosure () -> RequestContext
     ) throws(AccessDenial) -> Admission {
         let snapshot: PolicySnapshot = standing.snapshot
         guard let verified = external else {
             return try admit(
                 credentials, to: Self.fhir, under: snapshot, isStream: false, bytes: bytes,
-                patients: patients, context
+                patients: patients, context()
             ).get()
         }
         do throws(AccessDenial) {
@@ -197,13 +197,13 @@ extension AccessController {
             if snapshot.lockedSubjects.contains(actor) { throw .invalidToken }
             let principal = Principal(
                 name: actor, generation: 0, privileges: Privileges(),
-                limits: snapshot.policy.limits(of: actor))
+                limits: snapshot.limits(of: actor))
             return Admission(
                 principal, entry: Self.fhir, snapshot: snapshot, isStream: false,
                 reservation: try tenants.request(by: principal, bytes: bytes), controller: self)
         } catch {
             var denied = AuditEntry(
-                .denied, actor: try? verified.get(), operation: Self.fhir.name, context)
+                .denied, actor: try? verified.get(), operation: Self.fhir.name, context())
             denied.patients = patients()
             record(error, denied)
             throw error

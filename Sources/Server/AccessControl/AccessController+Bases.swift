@@ -9,8 +9,7 @@ import WireProtocol
 extension AccessController {
     /// As this member has applied it.
     package func auditing(of base: KeyspaceID) -> (reads: Bool, writes: Bool) {
-        let snapshot: PolicySnapshot = cache.snapshot
-        return (snapshot.policy.auditsReads(of: base), snapshot.policy.auditsWrites(of: base))
+        cache.snapshot.auditing(of: base)
     }
 
     /// Audits a keyspace that is about to be created at least as `source` is, unless its name has a setting. Every member

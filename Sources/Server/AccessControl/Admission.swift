@@ -53,12 +53,11 @@ package final class Admission: RPCCallObserver, RevertAuthority, NamedCaller {
         self.controller = controller
     }
 
-    package func auditsReads(of keyspace: KeyspaceID) -> Bool {
-        snapshot.policy.auditsReads(of: keyspace)
+    package func auditing(of keyspace: KeyspaceID) -> (reads: Bool, writes: Bool) {
+        snapshot.auditing(of: keyspace)
     }
-    package func auditsWrites(of keyspace: KeyspaceID) -> Bool {
-        snapshot.policy.auditsWrites(of: keyspace)
-    }
+    package func auditsReads(of keyspace: KeyspaceID) -> Bool { auditing(of: keyspace).reads }
+    package func auditsWrites(of keyspace: KeyspaceID) -> Bool { auditing(of: keyspace).writes }
 
     var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }
 

@@ -39,6 +39,15 @@ final class PolicySnapshot: Sendable {
     let lockedSubjects: Set<String>
     /// The users that are not locked.
     private let principals: [String: Principal]
+    private let limitsByActor: [String: TenantLimits]
+    private let defaultLimits: TenantLimits
+    /// By the number of each keyspace that has a setting.
+    private let auditSettings: [UInt32: Auditing]
+
+    private struct Auditing {
+        let reads: Bool
+        let writes: Bool
+    }
 
     init(_ policy: Policy = Policy(), modRevision: Revision = .none) {
         self.policy = policy
@@ -53,6 +62,24 @@ final class PolicySnapshot: Sendable {
                 limits: policy.limits(of: name))
         }
         self.principals = principals
+        (limitsByActor, defaultLimits) = (policy.limits, policy.limits(of: ""))
+        var auditSettings: [UInt32: Auditing] = [:]
+        for keyspace in policy.auditedReads.union(policy.auditedWrites).union(policy.unauditedBases)
+        {
+            auditSettings[keyspace.rawValue] = Auditing(
+                reads: policy.auditsReads(of: keyspace), writes: policy.auditsWrites(of: keyspace))
+        }
+        self.auditSettings = auditSettings
+    }
+
+    /// As `Policy.limits(of:)`.
+    func limits(of actor: String) -> TenantLimits { limitsByActor[actor] ?? defaultLimits }
+
+    /// As `Policy.auditsReads` and `Policy.auditsWrites`.
+    func auditing(of keyspace: KeyspaceID) -> (reads: Bool, writes: Bool) {
+        if let setting = auditSettings[keyspace.rawValue] { return (setting.reads, setting.writes) }
+        let isFHIR: Bool = keyspace.isFHIR
+        return (isFHIR, isFHIR)
     }
 
     var isEnabled: Bool { policy.isEnabled }

@@ -73,7 +73,7 @@ extension SecuredStore {
             let watch = isWatch ? try controller.tenants.watch(by: principal) : nil
             let override = controller.countBypass(
                 reading: ranges, in: keyspace, by: principal)
-            if snapshot.policy.auditsReads(of: keyspace) || override != nil {
+            if snapshot.auditing(of: keyspace).reads || override != nil {
                 guard !controller.audit.isFull else { throw .auditUnavailable }
                 record(reading: ranges, admission, override: override, context)
             }
@@ -98,7 +98,7 @@ extension SecuredStore {
         throws(AccessDenial)
     {
         guard !ranges.isEmpty, let admission = anonymousAccess(context),
-            controller.policy.auditsReads(of: context.keyspace)
+            controller.auditing(of: context.keyspace).reads
         else { return }
         guard !controller.audit.isFull else { throw .auditUnavailable }
         record(reading: ranges, admission, context)
@@ -117,7 +117,7 @@ extension SecuredStore {
         }
         guard
             override != nil || ticket.auditsReads(of: context.keyspace)
-                || controller.policy.auditsReads(of: context.keyspace)
+                || controller.auditing(of: context.keyspace).reads
         else { return }
         record(reading: keys().map(KeyRange.key), ticket, override: override, context)
         ticket.auditsScans.store(true, ordering: .releasing)
@@ -125,7 +125,7 @@ extension SecuredStore {
 
     private func mayAudit(reading keyspace: KeyspaceID) -> Bool {
         let snapshot: PolicySnapshot = controller.cache.snapshot
-        return snapshot.policy.auditsReads(of: keyspace)
+        return snapshot.auditing(of: keyspace).reads
             || keyspace.isFHIR && snapshot.enforcesRecordPolicy
     }
 

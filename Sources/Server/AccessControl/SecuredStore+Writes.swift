@@ -150,12 +150,12 @@ extension SecuredStore {
     ) throws(AccessDenial) -> ProposalCompletion {
         let auditsWrites: Bool =
             overrides.write != nil
-            || snapshot.policy.auditsWrites(of: context.keyspace)
+            || snapshot.auditing(of: context.keyspace).writes
                 && !(access.writes.isEmpty && access.leases.isEmpty)
         // A write can return or compare values.
         let auditsReads: Bool =
             overrides.read != nil
-            || snapshot.policy.auditsReads(of: context.keyspace) && !access.reads.isEmpty
+            || snapshot.auditing(of: context.keyspace).reads && !access.reads.isEmpty
                 && !(access.writes.isEmpty && body.checks.isEmpty)
         guard auditsWrites || auditsReads else { return completion }
         guard !controller.audit.isFull else { throw .auditUnavailable }

@@ -200,7 +200,7 @@ import Testing
                 #expect(reply.issue.diagnostics == "Because")
             }
             let seen = try #require(gatekeeper.state.withLock { $0.requests.last })
-            #expect([seen.method, seen.path] == ["POST", "/fhir/Patient"])
+            #expect(seen.method == "POST")
             #expect(seen.declaredBodyBytes == 2)
         }
     }

@@ -87,7 +87,8 @@ extension Database {
         var admission: FHIRAdmission = admission
         // An override is audited even in a base that is not.
         if !access.policy.rights.isEmpty {
-            (admission.auditsReads, admission.auditsWrites) = (true, true)
+            admission.auditsReads = true
+            admission.auditsWrites = true
         }
         return acting(
             for: access,

@@ -62,8 +62,6 @@ package struct FHIRAdmissionRequest: Sendable {
     package var peer: SocketAddress?
     package var requestID: String
     package var method: String
-    /// As sent, without the query, which may hold search values.
-    package var path: String
     /// `Content-Length`; nil for a chunked body.
     package var declaredBodyBytes: Int?
     /// Computes the ids of the patients that the URL names, for the audit entry of a refusal.
@@ -81,10 +79,10 @@ package struct FHIRAdmissionRequest: Sendable {
 
     package init(
         authorization: String?, peer: SocketAddress?, requestID: String, method: String,
-        path: String, declaredBodyBytes: Int?
+        declaredBodyBytes: Int?
     ) {
         (self.authorization, self.peer, self.requestID) = (authorization, peer, requestID)
-        (self.method, self.path, self.declaredBodyBytes) = (method, path, declaredBodyBytes)
+        (self.method, self.declaredBodyBytes) = (method, declaredBodyBytes)
     }
 
     /// The credentials, if their scheme is `Bearer` (RFC 6750 §2.1).
@@ -103,31 +101,71 @@ package struct FHIRAdmissionRequest: Sendable {
 
 /// The caller of one admitted request.
 package struct FHIRAdmission: Sendable {
-    /// Owns the export jobs and Subscriptions that the request creates.
-    package var actor: String?
-    package var grant: SMARTGrant
-    package var auditsReads: Bool
-    package var auditsWrites: Bool
-    package var policy = RecordPolicy.Mode.off
-    /// The caller is one of the cluster's users, whose scopes stand for permissions on the keyspace.
-    package var isClusterUser = false
-    /// For each audit entry of the request.
-    package var auditDetail: AuditDetail
-    /// The gatekeeper's own state. Each store call of the request finds it in `FHIRCaller.current`. It is released once
-    /// the response has been produced, or its stream has ended.
-    package var ticket: (any AnyObject & Sendable)?
+    private struct Parts: Sendable {
+        let actor: String?
+        var grant: SMARTGrant
+        var auditsReads: Bool
+        var auditsWrites: Bool
+        var policy: RecordPolicy.Mode
+        let isClusterUser: Bool
+        var auditDetail: AuditDetail
+        let ticket: (any AnyObject & Sendable)?
+    }
+
+    /// A request copies its admission many times, so the parts share one reference.
+    private final class Box: Sendable {
+        let parts: Parts
+
+        init(_ parts: Parts) { self.parts = parts }
+    }
+
+    private var box: Box
 
     package init(
         actor: String?, grant: SMARTGrant, auditsReads: Bool = false, auditsWrites: Bool = false,
-        auditDetail: AuditDetail = AuditDetail(),
-        ticket: (any AnyObject & Sendable)? = nil
+        policy: RecordPolicy.Mode = .off, isClusterUser: Bool = false,
+        auditDetail: AuditDetail = AuditDetail(), ticket: (any AnyObject & Sendable)? = nil
     ) {
-        self.actor = actor
-        self.grant = grant
-        self.auditsReads = auditsReads
-        self.auditsWrites = auditsWrites
-        self.auditDetail = auditDetail
-        self.ticket = ticket
+        box = Box(
+            Parts(
+                actor: actor, grant: grant, auditsReads: auditsReads, auditsWrites: auditsWrites,
+                policy: policy, isClusterUser: isClusterUser, auditDetail: auditDetail,
+                ticket: ticket))
+    }
+
+    /// Owns the export jobs and Subscriptions that the request creates.
+    package var actor: String? { box.parts.actor }
+    package var grant: SMARTGrant {
+        get { box.parts.grant }
+        set { change { $0.grant = newValue } }
+    }
+    package var auditsReads: Bool {
+        get { box.parts.auditsReads }
+        set { change { $0.auditsReads = newValue } }
+    }
+    package var auditsWrites: Bool {
+        get { box.parts.auditsWrites }
+        set { change { $0.auditsWrites = newValue } }
+    }
+    package var policy: RecordPolicy.Mode {
+        get { box.parts.policy }
+        set { change { $0.policy = newValue } }
+    }
+    /// The caller is one of the cluster's users, whose scopes stand for permissions on the keyspace.
+    package var isClusterUser: Bool { box.parts.isClusterUser }
+    /// For each audit entry of the request.
+    package var auditDetail: AuditDetail {
+        get { box.parts.auditDetail }
+        set { change { $0.auditDetail = newValue } }
+    }
+    /// The gatekeeper's own state. Each store call of the request finds it in `FHIRCaller.current`. It is released once
+    /// the response has been produced, or its stream has ended.
+    package var ticket: (any AnyObject & Sendable)? { box.parts.ticket }
+
+    private mutating func change(_ body: (inout Parts) -> Void) {
+        var parts: Parts = box.parts
+        body(&parts)
+        box = Box(parts)
     }
 }
 

@@ -47,42 +47,48 @@ extension PatientClues {
     /// - Parameter type: nil for a search of several types.
     package mutating func add(_ items: [QueryItem], of type: String?) {
         guard !items.isEmpty else { return }
-        let listed = items.filter { $0.name == "_type" }.flatMap { $0.value.split(separator: ",") }
-        let types = type.map { [$0] } ?? listed.map(String.init).filter { ResourceType.exists($0) }
+        var types: [String] = type.map { [$0] } ?? []
+        for item in items where type == nil && item.name == "_type" {
+            types += item.value.split(separator: ",").map(String.init).filter {
+                ResourceType.exists($0)
+            }
+        }
         var budget = Self.valuesMax
-        for item in items.lazy.flatMap(Self.comparisons(in:)) where budget > 0 {
-            if item.name == "_typeFilter" {
-                for query in item.value.split(separator: "?").dropFirst().prefix(budget) {
-                    let inner = (try? RequestTarget.items(query)) ?? []
-                    budget -= query.utf8.count {
-                        $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "=")
-                    }
-                    if budget > 0 { add(inner.filter { $0.name != "_typeFilter" }, of: nil) }
-                }
+        for item in items where budget > 0 {
+            // A malformed filter is refused, and reveals nothing.
+            guard item.name == "_filter", let filter = try? FilterExpression(parsing: item.value)
+            else {
+                add(item: item, on: types, budget: &budget)
                 continue
             }
-            let (code, owners) = Self.lastLink(of: item.name, on: types)
-            let values: ArraySlice<Substring> =
-                item.value.isEmpty || item.value.has(",")
-                ? item.value.split(separator: ",", maxSplits: budget).prefix(budget)
-                : [item.value[...]]
-            for value in values {
-                budget -= 1
+            for comparison in filter.comparisons where budget > 0 {
+                // A comma is literal in a filter, and must not use up the budget of values.
+                let value = String(comparison.value.prefix { $0 != "," })
                 add(
-                    String(value), of: code, isIdentifier: item.name.hasSuffix(":identifier"),
-                    owners)
+                    item: QueryItem(name: comparison.path, value: value), on: types, budget: &budget
+                )
             }
         }
     }
 
-    /// The item itself, unless it is a `_filter`. A malformed filter is refused, and reveals nothing.
-    private static func comparisons(in item: QueryItem) -> [QueryItem] {
-        guard item.name == "_filter", let filter = try? FilterExpression(parsing: item.value) else {
-            return [item]
+    private mutating func add(item: QueryItem, on types: [String], budget: inout Int) {
+        if item.name == "_typeFilter" {
+            for query in item.value.split(separator: "?").dropFirst().prefix(budget) {
+                let inner = (try? RequestTarget.items(query)) ?? []
+                budget -= query.utf8.count { $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "=") }
+                if budget > 0 { add(inner.filter { $0.name != "_typeFilter" }, of: nil) }
+            }
+            return
         }
-        // A comma is literal in a filter, and must not use up the budget of values.
-        return filter.comparisons.map {
-            QueryItem(name: $0.path, value: String($0.value.prefix { $0 != "," }))
+        let (code, owners) = Self.lastLink(of: item.name, on: types)
+        let isIdentifier: Bool = item.name.has(":") && item.name.hasSuffix(":identifier")
+        guard item.value.isEmpty || item.value.has(",") else {
+            budget -= 1
+            return add(item.value, of: code, isIdentifier: isIdentifier, owners)
+        }
+        for value in item.value.split(separator: ",", maxSplits: budget).prefix(budget) {
+            budget -= 1
+            add(String(value), of: code, isIdentifier: isIdentifier, owners)
         }
     }
 
@@ -136,6 +142,7 @@ extension PatientClues {
     }
 
     private static func targets(_ code: String, of types: [String]) -> [String] {
+        guard !types.isEmpty else { return [] }
         let parameters = types.compactMap { Parameter.standard(code, of: $0) }.filter {
             $0.kind == .reference
         }

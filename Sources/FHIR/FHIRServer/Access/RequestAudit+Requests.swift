@@ -68,9 +68,10 @@ extension PatientClues {
         add(target: target)
     }
 
-    mutating func add(target: RequestHead.Target?) {
+    /// - Parameter depth: the segments of a facade's mount, which name no resource.
+    mutating func add(target: RequestHead.Target?, skipping depth: Int = 0) {
         guard let target else { return }
-        for (type, id) in zip(target.path, target.path.dropFirst()) {
+        for (type, id) in zip(target.path.dropFirst(depth), target.path.dropFirst(depth + 1)) {
             if type == "Patient" {
                 if ResourceID.isValid(id) { add(patient: id) }
             } else if ResourceType.exists(type) {

@@ -6,9 +6,7 @@ import Telemetry
 extension FHIRResponder {
     /// A responder for the same listener and another base.
     func serving(_ base: FHIRBase) -> FHIRResponder {
-        var responder = self
-        responder.service = service.serving(base, for: listener)
-        return responder
+        FHIRResponder(service.serving(base, for: listener), of: listener)
     }
 
     /// Serves the request from this member's replica of its base, or forwards it.

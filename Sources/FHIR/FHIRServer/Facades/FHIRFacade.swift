@@ -33,7 +33,7 @@ extension FHIRFacade {
 }
 
 /// The head of a request to a facade.
-package struct FacadeRequest: Sendable {
+package final class FacadeRequest: Sendable {
     package let method: String
     /// The decoded segments below the mount.
     package let path: [String]
@@ -44,6 +44,14 @@ package struct FacadeRequest: Sendable {
     /// nil while authentication is off.
     package let actor: String?
     let fields: MessageHeaders
+
+    init(
+        method: String, path: [String], query: [(name: String, value: String)], base: String,
+        grant: SMARTGrant, actor: String?, fields: MessageHeaders
+    ) {
+        (self.method, self.path, self.query, self.base) = (method, path, query, base)
+        (self.grant, self.actor, self.fields) = (grant, actor, fields)
+    }
 
     /// Repeated fields are joined by commas.
     package func header(_ name: String) -> String? {

@@ -24,7 +24,7 @@ extension FHIRResponder {
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
             var admitted: FHIRService = service
-            if let db = try service.db.admittingAtOnce(
+            if let db = try service.db.withValidationBudgets.admittingAtOnce(
                 Self.admissionRequest(nil, head, peer, requestID))
             {
                 admitted.db = db
@@ -81,7 +81,7 @@ extension FHIRResponder {
         if let audit, audit.needsFlush || result.status == 401 || result.status == 403 {
             let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)
             func addAsked(to clues: inout PatientClues) {
-                clues.add(target: try? target.get())
+                clues.add(target: try? target.get(), skipping: mounted.depth)
                 if let number = operation?.patient { clues.add(nhsNumber: number) }
                 if let json = try? body?.json() { clues.add(body: json) }
             }
@@ -191,8 +191,8 @@ extension FHIRResponder {
                 headers[.contentType] = nil
                 return ServerResponse(status: 204, headers: headers)
             }
-            return BodyEncoder(head).response(
-                result.status, headers, text ?? result.text)
+            let (encoder, bytes): (BodyEncoder, [UInt8]) = (BodyEncoder(head), text ?? result.text)
+            return encoder.response(result.status, headers, bytes)
         }
         do {
             return try plain(result, text).reserved(

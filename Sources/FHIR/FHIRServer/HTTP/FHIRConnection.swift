@@ -38,7 +38,7 @@ extension FHIRConnection {
 final class SocketConnection: FHIRConnection {
     let peer: SocketAddress?
     let isSecure: Bool
-    private let exchange: ServerExchange
+    let exchange: ServerExchange
 
     init(_ exchange: ServerExchange, peer: SocketAddress?, isSecure: Bool) {
         (self.exchange, self.peer, self.isSecure) = (exchange, peer, isSecure)

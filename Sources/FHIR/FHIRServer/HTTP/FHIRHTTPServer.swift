@@ -58,7 +58,7 @@ private final class FHIRPort: HTTPService {
     let running: Atomic<Int> = Atomic(0)
     private let responder: FHIRResponder
     private let isSecure: Bool
-    private let starters: Mutex<[ObjectIdentifier: RequestStarter]> = Mutex([:])
+    private let starters: Mutex<[RequestStarter]> = Mutex([])
     private let date: Mutex<(second: UInt64, text: String)> = Mutex((0, ""))
 
     init(_ responder: FHIRResponder) {
@@ -76,35 +76,35 @@ private final class FHIRPort: HTTPService {
         running.wrappingAdd(1, ordering: .relaxed)
         let peer: SocketAddress? = responder.service.settings.proxies.client(
             behind: exchange.peer, forwardedFor: exchange.request.headers[.forwardedFor])
-        starter(of: exchange.eventLoop).arrived(.init(exchange: exchange, peer: peer))
+        starter(of: exchange.eventLoop).arrived(
+            SocketConnection(exchange, peer: peer, isSecure: isSecure))
     }
 
     private func starter(of loop: any EventLoop) -> RequestStarter {
         starters.withLock { starters in
-            if let known = starters[ObjectIdentifier(loop)] { return known }
+            if let known = starters.first(where: { $0.loop === loop }) { return known }
             // All the queues together take at most a third of the budget.
             let loops: Int = MultiThreadedEventLoopGroup.singleton.makeIterator().count { _ in true
             }
             let made = RequestStarter(
                 on: loop, bytesMax: responder.memory.limitBytes / 3 / loops, in: responder.memory,
                 waiting: responder.service.settings.metrics.waiting
-            ) { [weak self] in self?.start($0.exchange, from: $0.peer, $1, by: $2) }
-            starters[ObjectIdentifier(loop)] = made
+            ) { [weak self] in self?.start($0, $1, by: $2) }
+            starters.append(made)
             return made
         }
     }
 
     /// - Parameter ticket: nil refuses the request as overload.
     private func start(
-        _ exchange: ServerExchange, from peer: SocketAddress?,
-        _ ticket: RequestStarter.Queue.Ticket?, by starter: RequestStarter
+        _ client: SocketConnection, _ ticket: RequestStarter.Queue.Ticket?,
+        by starter: RequestStarter
     ) {
-        // Detached, because a pipelined request starts within the task of the previous one.
-        Task.detached(executorPreference: EventLoopExecutor(exchange.eventLoop)) { [self] in
+        starter.tasks.run { [self] in
+            let exchange: ServerExchange = client.exchange
             var response: ServerResponse = await responder.respond(
-                to: exchange.request,
-                from: SocketConnection(exchange, peer: peer, isSecure: isSecure),
-                on: exchange.eventLoop, isOverloaded: ticket == nil)
+                to: exchange.request, from: client, on: exchange.eventLoop,
+                isOverloaded: ticket == nil)
             if let ticket { starter.finished(ticket, wasRefused: response.status == 503) }
             response.headers[.date] = now
             if case .bytes(let body) = response.body {

@@ -15,6 +15,7 @@ extension FHIRResponder {
     /// that the client has reached decides, since the host names are its own.
     func rejectionByOrigin(of head: RequestHead, from client: any FHIRConnection) -> ServerResponse?
     {
+        if service.settings.origins.needsCredentials(isFHIR: true) { return nil }
         let origin: String? = head.fields[.origin]
         let sender = OriginPolicy.Request(
             method: head.methodName, authority: head.request.authority, origin: origin,

@@ -20,24 +20,29 @@ struct FHIRResponder: Sendable {
     final class Listener: Sendable {
         let memory: MemoryBudget
         /// For the settings of one generation.
-        let updated = Mutex<(generation: Int, service: FHIRService)?>(nil)
+        let updated = Mutex<(generation: Int, service: FHIRService.Stored)?>(nil)
 
         init(_ settings: FHIRServerSettings) {
             memory = settings.memory
         }
     }
 
-    var service: FHIRService
+    private let stored: FHIRService.Stored
     let listener: Listener
 
     init(
         _ records: any RecordService, settings: FHIRServerSettings,
         newID: @escaping @Sendable () -> String
     ) {
-        service = FHIRService(records: records, settings: settings, newID: newID)
+        stored = FHIRService.Stored(FHIRService(records: records, settings: settings, newID: newID))
         listener = Listener(settings)
     }
 
+    init(_ stored: FHIRService.Stored, of listener: Listener) {
+        (self.stored, self.listener) = (stored, listener)
+    }
+
+    var service: FHIRService { _read { yield stored.service } }
     var memory: MemoryBudget { listener.memory }
     var limits: FHIRLimits { service.limits }
 
@@ -93,10 +98,8 @@ struct FHIRResponder: Sendable {
     func serve(_ head: RequestHead, _ facade: MountedFacade?, from client: any FHIRConnection) async
         -> ServerResponse
     {
-        var metered = self
-        metered.service.db = service.db.withValidationBudgets
-        if service.db.runsViewsOnReadThreads { return await metered.measure(head, facade, client) }
-        return await EventLoopExecutor.leave { await metered.measure(head, facade, client) }
+        if service.db.runsViewsOnReadThreads { return await measure(head, facade, client) }
+        return await EventLoopExecutor.leave { await measure(head, facade, client) }
     }
 
     private func measure(
@@ -173,29 +176,30 @@ struct FHIRResponder: Sendable {
         }
     }
 
-    /// A responder that acts for the request's caller.
+    /// A responder that acts for the request's caller, with the request's own validation budgets.
     ///
     /// - Parameter request: nil if it is malformed.
     func admit(
         _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
     ) async throws(FHIRFailure) -> FHIRResponder {
-        guard let gatekeeper = service.db.gatekeeper, request?.requirement != .isPublic else {
-            return self
+        var admitted: FHIRService = service
+        admitted.db = admitted.db.withValidationBudgets
+        if let gatekeeper = admitted.db.gatekeeper, request?.requirement != .isPublic {
+            admitted.db = try await admitted.db.admitting(
+                Self.admissionRequest(request, head, peer, requestID), through: gatekeeper,
+                findsPatient: request != nil)
         }
-        var admitted = self
-        admitted.service.db = try await service.db.admitting(
-            Self.admissionRequest(request, head, peer, requestID), through: gatekeeper,
-            findsPatient: request != nil)
-        return admitted
+        return FHIRResponder(FHIRService.Stored(admitted), of: listener)
     }
 
     static func admissionRequest(
         _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
     ) -> FHIRAdmissionRequest {
         var asked = head.admissionRequest(peer: peer, requestID: requestID)
-        asked.patients = {
-            (request.map { PatientClues($0) } ?? PatientClues(target: try? head.target())).ids
-                .sorted()
+        if let request {
+            asked.patients = { PatientClues(request).ids.sorted() }
+        } else {
+            asked.patients = { PatientClues(target: try? head.target()).ids.sorted() }
         }
         asked.emergencyReason = head.fields[.emergencyReason]
         asked.statedRole = head.fields[.sessionRole]

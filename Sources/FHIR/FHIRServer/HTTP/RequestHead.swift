@@ -129,12 +129,11 @@ final class RequestHead: Sendable {
     func admissionRequest(peer: SocketAddress?, requestID: String) -> FHIRAdmissionRequest {
         var request = FHIRAdmissionRequest(
             authorization: fields[.authorization], peer: peer, requestID: requestID,
-            method: methodName, path: withBarePath { String(decoding: $0, as: UTF8.self) },
-            declaredBodyBytes: declaredBodyBytes)
+            method: methodName, declaredBodyBytes: declaredBodyBytes)
         request.statesOverride =
             method != .get
             && (fields.contains(.mergeOverride) || fields.contains(.confirmPatient)
-                || request.path.utf8.reversed().starts(with: "unprotect".utf8.reversed()))
+                || withBarePath { $0.suffix(9).elementsEqual("unprotect".utf8) })
         return request
     }
 

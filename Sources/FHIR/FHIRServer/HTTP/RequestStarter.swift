@@ -5,12 +5,8 @@ import ResourceLimits
 
 /// Runs the `StartQueue` of one event loop. It is used on that loop only.
 final class RequestStarter: @unchecked Sendable {
+    typealias Request = SocketConnection
     typealias Queue = StartQueue<Request>
-
-    struct Request {
-        var exchange: ServerExchange
-        var peer: SocketAddress?
-    }
 
     /// What the transport holds for a request, beside its head and the start of its body.
     private static let requestBytes: Int = 4 << 10
@@ -22,7 +18,8 @@ final class RequestStarter: @unchecked Sendable {
     /// Other threads may add tasks without end.
     private static let postponementsMax: Int = 100
 
-    private let loop: any EventLoop
+    let loop: any EventLoop
+    let tasks: TaskPool
     private let memory: MemoryReservation
     private let waiting: FHIRMetrics.Count
     /// A nil ticket refuses the request.
@@ -36,6 +33,7 @@ final class RequestStarter: @unchecked Sendable {
         start: @escaping (Request, Queue.Ticket?, RequestStarter) -> Void
     ) {
         (self.loop, self.waiting, self.start) = (loop, waiting, start)
+        tasks = TaskPool(on: loop)
         memory = MemoryReservation(.processing, in: budget)
         queue = Queue(bytesMax: bytesMax)
     }

@@ -40,7 +40,7 @@ package struct FHIRReader: Sendable {
         let requestID = randomResourceID()
         var asked = FHIRAdmissionRequest(
             authorization: authorization, peer: peer, requestID: requestID, method: "GET",
-            path: String(target.prefix { $0 != "?" }), declaredBodyBytes: 0)
+            declaredBodyBytes: 0)
         asked.isConsole = true
         do throws(FHIRFailure) {
             // If no member takes the request, the replicas may have moved, or the keyspace may be gone.

@@ -58,7 +58,9 @@ struct LocatorAPI: FHIRFacade {
             _ prepare: @escaping @Sendable (Call) throws -> FacadeOperation.Handler
         ) -> FacadeOperation {
             let resource = id.flatMap { ResourceID.isValid($0) ? "DocumentReference/\($0)" : nil }
-            return FacadeOperation("nrl-\(side)-\(verb)", isWrite: isWrite, resource: resource) {
+            return FacadeOperation(
+                "nrl-\(side.rawValue)-\(verb)", isWrite: isWrite, resource: resource
+            ) {
                 let call = try call(request, id: id)
                 if verb != "search" || request.method == "POST" {
                     try request.requireNoQuery(.badRequest)
@@ -105,7 +107,7 @@ struct LocatorAPI: FHIRFacade {
 
     private func call(_ request: FacadeRequest, id: String?) throws(ServiceError) -> Call {
         let (isOpen, held) = (request.grant.isUnrestricted, request.grant.services.locators)
-        let needed = "This request needs the scope or role spine/nrl.\(side):"
+        var needed: String { "This request needs the scope or role spine/nrl.\(side):" }
         guard isOpen || held.contains(where: { side == .producer || $0.side == side }) else {
             throw ServiceError(.accessDenied, needed + "ODS-CODE", status: 401)
         }

@@ -129,12 +129,17 @@ package struct OriginPolicy: Sendable {
     ) -> Objection? {
         // The browser withholds the response to a cross-origin read, but sends some writes without a preflight.
         let isForged = !request.isSafe && request.isCrossOrigin && !isOriginAllowed
-        if isFHIR && hasIssuer || authentication() == .on {
+        if needsCredentials(isFHIR: isFHIR) {
             return isForged && usesCertificate ? Self.crossOrigin : nil
         }
         if isForged { return Self.crossOrigin }
         return objection(
             to: request, checksHost: checksPrograms || request.isFromBrowser && !isOriginAllowed)
+    }
+
+    /// While this holds, `apiObjection` accepts every request that uses no certificate.
+    package func needsCredentials(isFHIR: Bool) -> Bool {
+        isFHIR && hasIssuer || authentication() == .on
     }
 
     private func objection(to request: Request, checksHost: Bool) -> Objection? {

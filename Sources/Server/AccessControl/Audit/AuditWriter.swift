@@ -50,12 +50,11 @@ package final class AuditWriter: Sendable {
 
     /// Journals and queues the entry even if the queue is full: check `isFull` before doing what it records, and
     /// `mustWait` before responding.
-    package func append(_ entry: AuditEntry) { enqueue(entry, isDenial: false) }
+    package func append(_ entry: consuming AuditEntry) { enqueue(entry, isDenial: false) }
 
     func append(denial entry: AuditEntry) { enqueue(entry, isDenial: true) }
 
-    private func enqueue(_ entry: AuditEntry, isDenial: Bool) {
-        var entry = entry
+    private func enqueue(_ entry: consuming AuditEntry, isDenial: Bool) {
         entry.time = UTCTime(microseconds: store.clockMicroseconds)
         let lane: AuditLane = entry.isAccess && cache.snapshot.policy.auditGroups > 0 ? own : shared
         lane.append(entry, isDenial: isDenial)
