@@ -93,6 +93,9 @@ package struct Database: Sendable {
     package var gatekeeper: (any FHIRGatekeeper)? { base.settings.gatekeeper }
     package var bases: (any FHIRBaseDirectory)? { base.settings.bases }
     package var zone: LocalZone { base.settings.zone }
+    package var releases: (any ReleaseSource)? { base.settings.releases }
+    package var isPartitioned: Bool { !hasWholeViews }
+    package var hasRemoteRegistry: Bool { base.services.remoteRegistry != nil }
 
     package var clusterLevel: ClusterLevel { base.records.status.clusterLevel }
     package var newID: @Sendable () -> String { base.newID }
@@ -215,10 +218,13 @@ package struct Database: Sendable {
 
     /// `withView` for a body that normally reads few rows, and keeps its own result.
     package func withBriefView(
-        base: String, hints: ReadHints, _ body: @escaping @Sendable (SearchView) throws -> Void
+        base: String, linearizable: Bool, hints: ReadHints,
+        _ body: @escaping @Sendable (SearchView) throws -> Void
     ) async throws(FHIRFailure) {
         _ = try await ViewRunner(self).runUntilComplete(
-            ViewOptions(base: base, hints: hints, isBrief: true, isOptimistic: true)
+            ViewOptions(
+                base: base, isLinearizable: linearizable, hints: hints, isBrief: true,
+                isOptimistic: true)
         ) { view in
             try body(view)
             return 0

@@ -28,7 +28,8 @@ struct LinkRule: Sendable {
     ///   restriction or may be an accident, and for a death that no service would see.
     func check(_ writes: inout WriteSet, stored: [Bytes: JSONObject]) async throws(FHIRFailure) {
         // An identity record keeps a deleted Patient's link.
-        let separating: [Bytes] = db.clusterLevel < .six ? writes.deletions : []
+        let separating: [Bytes] =
+            writes.deletions.isEmpty || db.clusterLevel >= .six ? [] : writes.deletions
         var changes: [Change] = separating.compactMap { key in
             ResourceKey(key).flatMap {
                 $0.type == "Patient" ? Change(key: key, id: $0.id, isDeletion: true) : nil

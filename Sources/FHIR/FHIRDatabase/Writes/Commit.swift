@@ -144,7 +144,7 @@ final class Commit: Sendable {
         )
     {
         var writes = given
-        let replaced = try await replacedVersions(of: given.resources)
+        let replaced = try await replacedVersions(of: given)
         let stored = replaced.compactMapValues(\.tree)
         for (number, resource) in given.resources.enumerated() {
             try resource.checkWhole(replacing: stored[resource.key])
@@ -194,9 +194,14 @@ final class Commit: Sendable {
 
     /// The stored versions that affect the resources. They may be stale, which saves a round to the leader: the write
     /// then fails its compare, and the next read sees the change.
-    private func replacedVersions(of resources: [KeptResource]) async throws(FHIRFailure)
+    private func replacedVersions(of writes: WriteSet) async throws(FHIRFailure)
         -> [Bytes: (version: Revision, tree: JSONObject?)]
     {
+        let resources: [KeptResource] = writes.resources
+        if resources.count == 1, resources[0].isEdit, let known = writes.replaced[resources[0].key]
+        {
+            return [resources[0].key: (known.record.modRevision, known.tree)]
+        }
         let keys = resources.filter {
             $0.needsStoredVersion || $0.type == "Patient" && !$0.hasNewID
         }.map {

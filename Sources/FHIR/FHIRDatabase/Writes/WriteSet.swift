@@ -12,7 +12,7 @@ package struct WriteSet: Sendable {
     /// Their results come first.
     package var deletions: [Bytes] = []
     package var resources: [KeptResource] = []
-    /// Stored versions that the writer has read, and that `compares` pin. They are not looked up or parsed again.
+    /// Stored versions that the writer has read, and that its conditions pin. They are not looked up or parsed again.
     package var replaced: [Bytes: Resource] = [:]
     /// Puts of records that are not resources.
     package var records: [PutRequest] = []
@@ -88,10 +88,11 @@ package struct WriteSet: Sendable {
             DeleteRangeRequest(range: .key($0), wantsPrevious: wantsPrevious)
         }
         let guards = self.guards.flatMap(\.derived)
+        let level: ClusterLevel = db.clusterLevel
         let txn = TxnRequest(
             compares: allCompares + holdCompares,
             success: deletions.map { .deleteRange($0) }
-                + resources.map { .put($0.put(at: db.clusterLevel)) }
+                + resources.map { .put($0.put(at: level)) }
                 + cursorOperations(base: base, starts: subscriptionStarts)
                 + records.map { .put($0) },
             failure: guards.isEmpty ? [] : [Self.probe],

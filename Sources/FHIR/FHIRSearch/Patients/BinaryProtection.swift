@@ -245,23 +245,41 @@ extension Filing {
         switch json {
         case .array(let values): for value in values { findBinaries(in: value, &links) }
         case .object(let object):
-            for member in object.members { findBinaries(in: member.value, &links) }
-        case .string(let text) where text.utf8.count > "Binary/".utf8.count:
-            let isNarrative: Bool = text.utf8.first == UInt8(ascii: "<")
-            let hasMark: Bool? = text.utf8.withContiguousStorageIfAvailable {
-                hasBinaryMark(isNarrative ? $0 : .init(rebasing: $0.prefix(linkBytesMax)))
-            }
-            guard hasMark != false else { return }
-            var texts: [String] = [String(decoding: text.utf8.prefix(linkBytesMax), as: UTF8.self)]
-            if isNarrative {
-                _ = NarrativeLinks.rewrite(text) {
-                    texts.append(resolvingCharacterReferences(in: $0))
-                    return nil
+            object.members.withUnsafeBufferPointer { (members) -> Void in
+                for index in members.indices {
+                    if case .string(let text) = members[index].value {
+                        if mayNameBinary(text) { links += binaries(in: text) }
+                    } else {
+                        findBinaries(in: members[index].value, &links)
+                    }
                 }
             }
-            links += texts.compactMap(ResourceURL.init).filter { $0.type == "Binary" }
+        case .string(let text) where mayNameBinary(text): links += binaries(in: text)
         default: break
         }
+    }
+
+    @inline(__always)
+    private static func mayNameBinary(_ text: String) -> Bool {
+        guard text.utf8.count > "Binary/".utf8.count else { return false }
+        let hasMark: Bool? = text.utf8.withContiguousStorageIfAvailable {
+            (bytes: UnsafeBufferPointer<UInt8>) -> Bool in
+            let isNarrative: Bool = bytes[0] == UInt8(ascii: "<")
+            return hasBinaryMark(isNarrative ? bytes : .init(rebasing: bytes.prefix(linkBytesMax)))
+        }
+        return hasMark != false
+    }
+
+    @inline(never)
+    private static func binaries(in text: String) -> [ResourceURL] {
+        var texts: [String] = [String(decoding: text.utf8.prefix(linkBytesMax), as: UTF8.self)]
+        if text.utf8.first == UInt8(ascii: "<") {
+            _ = NarrativeLinks.rewrite(text) {
+                texts.append(resolvingCharacterReferences(in: $0))
+                return nil
+            }
+        }
+        return texts.compactMap(ResourceURL.init).filter { $0.type == "Binary" }
     }
 
     /// False if a stored value has no `binaryLinks`, which saves parsing it.
@@ -271,15 +289,45 @@ extension Filing {
 
     /// Whether the text has `Binary/`, or an escape that may be a part of it.
     private static func hasBinaryMark(_ text: UnsafeBufferPointer<UInt8>) -> Bool {
-        text.indices.dropLast().contains { (at: Int) -> Bool in
-            switch text[at] {
-            case UInt8(ascii: "B"):
-                text[at...].starts(with: "Binary/".utf8)
-                    || text[at...].starts(with: "Binary\\".utf8)
-            case UInt8(ascii: "%"): "24567".utf8.contains(text[at + 1])
-            case UInt8(ascii: "&"): text[at + 1] == UInt8(ascii: "#")
-            default: false
+        let raw = UnsafeRawBufferPointer(text)
+        var start: Int = 0
+        while start + 1 < text.count {
+            let end: Int = min(start + 8, text.count - 1)
+            // The last word overlaps the one before it.
+            let offset: Int = min(start, text.count - 8)
+            if offset < 0
+                || mayStartMark(raw.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
+            {
+                for at in start..<end where isMark(at: at, in: text) { return true }
             }
+            start = end
+        }
+        return false
+    }
+
+    /// Whether one of the eight bytes is `B`, `%` or `&`.
+    @inline(__always)
+    private static func mayStartMark(_ word: UInt64) -> Bool {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        // The byte becomes zero, and the subtraction sets the top bit of that.
+        func matches(_ byte: UInt64) -> UInt64 {
+            let rest: UInt64 = word ^ (ones &* byte)
+            return (rest &- ones) & ~rest
+        }
+        let found: UInt64 = matches(0x42) | matches(0x25) | matches(0x26)
+        return found & (ones &* 0x80) != 0
+    }
+
+    /// - Parameter at: not the last index.
+    private static func isMark(at: Int, in text: UnsafeBufferPointer<UInt8>) -> Bool {
+        switch text[at] {
+        case UInt8(ascii: "B"):
+            text[at + 1] == UInt8(ascii: "i")
+                && (text[at...].starts(with: "Binary/".utf8)
+                    || text[at...].starts(with: "Binary\\".utf8))
+        case UInt8(ascii: "%"): "24567".utf8.contains(text[at + 1])
+        case UInt8(ascii: "&"): text[at + 1] == UInt8(ascii: "#")
+        default: false
         }
     }
 

@@ -17,13 +17,13 @@ extension ResourceStore {
 
     /// The terminology release. Without `withRelease`, it may be one that has just been replaced.
     package var release: Result<Release?, FHIRFailure> {
-        confirmedRelease ?? .success(service.db.settings.releases?.latest)
+        confirmedRelease ?? .success(service.db.releases?.latest)
     }
 
     package func withRelease() async -> ResourceStore {
         var store: ResourceStore = self
         do {
-            store.confirmedRelease = .success(try await service.db.settings.releases?.current())
+            store.confirmedRelease = .success(try await service.db.releases?.current())
         } catch {
             store.confirmedRelease = .failure(error)
         }

@@ -85,6 +85,15 @@ package struct ResourceStore: Sendable {
             }
         }
 
+        /// The same, and the checks of the write use the patient's record that it replaces without reading it again.
+        package mutating func require(_ patient: PatientIdentity?, replacing old: SealedResource) {
+            require(patient)
+            let conditions: [Compare] = writes.observed
+            let pins: [Compare] = Precondition.version(old.version).compares(old.key)
+            guard pins.allSatisfy({ conditions.contains($0) }) else { return }
+            writes.replaced[old.key] = old.unscreened
+        }
+
         /// No key under the prefix may have been put after the revision.
         package mutating func require(prefix: Bytes, unchangedSince revision: Revision) {
             writes.compares.append(
@@ -177,17 +186,35 @@ package struct ResourceStore: Sendable {
         hints: ReadHints = ReadHints(), _ body: @escaping @Sendable (FacadeView) throws -> Value
     ) async throws -> Value {
         let slot = ResultSlot<Value>()
-        try await withView(hints: hints) { slot.value = try body($0) }
+        try await withView(linearizable: true, hints: hints) { slot.value = try body($0) }
+        return slot.take()
+    }
+
+    /// Whether this member has the whole base, as `readLocally` needs.
+    package var canReadLocally: Bool { !service.db.isPartitioned }
+
+    /// Whether a view looks patients up in another base.
+    package var hasRemoteRegistry: Bool { service.db.hasRemoteRegistry }
+
+    /// As `read`, but without a round of this base, so the view may miss acknowledged writes. Its lookups in another base
+    /// are still current. No response may depend on the result, unless a commit has compared all that it depends on.
+    package func readLocally<Value: Sendable>(
+        hints: ReadHints = ReadHints(), _ body: @escaping @Sendable (FacadeView) throws -> Value
+    ) async throws -> Value {
+        let slot = ResultSlot<Value>()
+        try await withView(linearizable: false, hints: hints) { slot.value = try body($0) }
         return slot.take()
     }
 
     /// It also makes the audit log's lookup of the request's NHS number, which would otherwise need another view.
-    private func withView(hints: ReadHints, _ body: @escaping @Sendable (FacadeView) throws -> Void)
-        async throws
-    {
+    private func withView(
+        linearizable: Bool, hints: ReadHints,
+        _ body: @escaping @Sendable (FacadeView) throws -> Void
+    ) async throws {
         let run = FacadeView.Run()
         let audit: RequestAudit? = listsPatients ? nil : service.audit
-        try await service.db.withBriefView(base: base, hints: hints) { [warnings] view in
+        try await service.db.withBriefView(base: base, linearizable: linearizable, hints: hints) {
+            [warnings] view in
             defer {
                 if view.holdReads?.hasWithheld == true { warnings.add(notice: HoldScreen.notice) }
             }

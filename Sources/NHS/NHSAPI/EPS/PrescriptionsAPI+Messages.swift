@@ -13,6 +13,7 @@ extension PrescriptionsAPI {
     {
         let message: PrescriptionMessage = call.message
         if !message.isFreeing { store.warnOfSender(of: message) }
+        if let accepted = try await acceptWithoutRound(call, id, receipt, store) { return accepted }
         return try await store.transact { () -> FacadeResponse? in
             let read = try await PrescriptionRead(id, for: message, store)
             if let hold = read.hold {
@@ -44,6 +45,21 @@ extension PrescriptionsAPI {
         }
     }
 
+    /// nil unless the message has been committed. This replica may be behind, so it decides no refusal or repetition.
+    private func acceptWithoutRound(
+        _ call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ store: ResourceStore
+    ) async throws -> FacadeResponse? {
+        do {
+            guard let read = try await PrescriptionRead.local(id, for: call.message, store),
+                let stored = read.stored,
+                try stored.prescription.after(request: receipt.name, digest: receipt.digest) == nil
+            else { return nil }
+            return try await advance(stored, call, receipt, read, store)
+        } catch is ServiceError {
+            return nil
+        }
+    }
+
     /// nil if the prescription or its patient has changed since the read.
     private func advance(
         _ stored: StoredPrescription, _ call: Call, _ receipt: Receipt, _ read: PrescriptionRead,
@@ -62,7 +78,7 @@ extension PrescriptionsAPI {
             }
             outcome = try next.apply(received)
         } catch {
-            guard error.code == .withAnotherDispenser else { throw error }
+            guard error.code == .withAnotherDispenser, read.unconfirmed.isEmpty else { throw error }
             return try await refusal(
                 error, received, next, read.patient, read.window(of: call), store)
         }
@@ -95,7 +111,8 @@ extension PrescriptionsAPI {
             next.noteBreach(breach, inStep: done.steps.count - 1)
         }
         guard
-            try await StoredPrescription.commit(next, after: received, replacing: stored, to: store)
+            try await StoredPrescription.commit(
+                next, after: received, replacing: stored, requiring: read.unconfirmed, to: store)
         else { return nil }
         if call.message.isFreeing { try await follow(afterFreeing: next, store) }
         guard let last = review.cancellation else { return review.response() }

@@ -4,6 +4,8 @@ import FHIRServer
 import JSON
 import NHSRecords
 import NHSStore
+import Primitives
+import RecordModel
 import SNOMED
 
 extension StoredPrescription {
@@ -13,13 +15,15 @@ extension StoredPrescription {
     static func commit(
         _ prescription: Prescription, after received: Prescription.Received?,
         replacing old: StoredPrescription?, early: StoredCancellations? = nil,
-        to store: ResourceStore
+        requiring versions: [(key: Bytes, version: Revision?)] = [], to store: ResourceStore
     ) async throws -> Bool {
         if let received {
             try await RefusalFence(received.request.key, prescription.id, store).check()
         }
-        return try await store.commit(
-            changes(storing: prescription, after: received, replacing: old, early: early)) != nil
+        var all: ResourceStore.Changes = try changes(
+            storing: prescription, after: received, replacing: old, early: early)
+        for each in versions { all.require(each.key, at: each.version) }
+        return try await store.commit(all) != nil
     }
 }
 

@@ -40,7 +40,7 @@ extension DemographicsAPI {
                     try await store.check(
                         record.organisations(addedBy: patient), else: .invalidValue)
                     var changes = ResourceStore.Changes()
-                    changes.require(record.patient.identity)
+                    changes.require(record.patient.identity, replacing: record.resource)
                     try changes.put(
                         .object(patient), type: "Patient", id: record.number, method: "PATCH",
                         madeFrom: record.resource)

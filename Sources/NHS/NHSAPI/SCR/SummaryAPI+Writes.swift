@@ -20,11 +20,11 @@ extension SummaryAPI {
                 identity: ["scr-summary", number, summary.id.lowercased()], content: [])
             let write = try SummaryWrite(request, number: number, body: summary.bundle)
             var checked: SummaryRecord?
-            try await write.applyOnce(to: store) {
+            try await write.applyOnce(to: store, decidesWithoutWriting: true) {
                 let hints = ReadHints(patient: number)
                 let (record, isDuplicate) = try await store.read(hints: hints) { view in
                     (
-                        try SummaryRecord(number: number, in: view),
+                        try SummaryRecord(number: number, forUpload: true, in: view),
                         try firstUse.outcome(in: view) != nil
                     )
                 }

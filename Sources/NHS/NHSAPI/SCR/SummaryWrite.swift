@@ -1,6 +1,8 @@
+import FHIRDatabase
 import FHIRServer
 import JSON
 import NHSRecords
+import RecordModel
 
 /// A write to a patient's Summary Care Record. With an `X-Request-ID`, it is applied at most once.
 struct SummaryWrite: Sendable {
@@ -19,13 +21,20 @@ struct SummaryWrite: Sendable {
     ///
     /// - Parameter decide: reads the records, and gives the changes and the id of the resource that they write. It runs
     ///   again if one of their conditions fails.
+    /// - Parameter decidesWithoutWriting: the first look for the receipt then takes no round, since the commit requires
+    ///   its absence and a refusal looks again.
     func applyOnce(
-        to store: ResourceStore,
+        to store: ResourceStore, decidesWithoutWriting: Bool = false,
         _ decide: () async throws -> (changes: ResourceStore.Changes, id: String)
     ) async throws {
         store.noteWrite(nhsNumber: number)
+        var mayBeApplied: Bool = true
+        if decidesWithoutWriting, store.canReadLocally, let key = receipt?.key {
+            mayBeApplied = try await store.readLocally { try $0.version(of: key) != nil }
+        }
         try await store.transact { () -> Void? in
-            if try await isApplied(in: store) { return () }
+            if mayBeApplied, try await isApplied(in: store) { return () }
+            mayBeApplied = true
             var decision: (changes: ResourceStore.Changes, id: String)
             do { decision = try await decide() } catch let refusal as ServiceError {
                 // A copy of the request may have committed since the receipt was read.

@@ -60,6 +60,17 @@ package struct RecoveryWindow: Sendable {
         return order.with("meta", (order["meta"] ?? [:]).with("tag", [tag]))
     }
 
+    /// False if `addingLostSteps` would add nothing at this time or later, whenever the restore was.
+    package static func mayAddSteps(
+        to stored: Prescription, before message: PrescriptionMessage, at time: Int64
+    ) -> Bool {
+        guard let number = stored.issueNumber(in: message),
+            (1...stored.issueCount).contains(number)
+        else { return true }
+        let status: LifeCycle.Status = stored.issue(number, at: time).status
+        return status.isWaiting || status.isHeld && message.isClaim
+    }
+
     /// Adds the lost steps that a resent notification or claim implies: the release, and for a claim the supply. They
     /// pass the ordinary rules, so an issue that another pharmacy has stays with that one.
     package func addingLostSteps(

@@ -37,7 +37,8 @@ package enum PatientUpdate {
     {
         let before = PatientView.resource(stored, version: version, confidentiality: .unrestricted)
         let (after, whole) = try patch.applied(to: before, context)
-        return try merge(before, withoutNulls(after), whole: whole, into: .object(stored), context)
+        let sent: JSONValue = hasNulls(after) ? withoutNulls(after) : after
+        return try merge(before, sent, whole: whole, into: .object(stored), context)
     }
 
     /// A new patient without its NHS number.
@@ -171,6 +172,15 @@ package enum PatientUpdate {
         ]
         let others = patient.items("extension").filter { !item.isEquivalent(to: $0) }
         return patient.with("extension", items: others + [item])
+    }
+
+    private static func hasNulls(_ value: JSONValue) -> Bool {
+        switch value {
+        case .null: true
+        case .array(let items): items.contains { hasNulls($0) }
+        case .object(let object): object.members.contains { hasNulls($0.value) }
+        default: false
+        }
     }
 
     /// A patch can set an element to null, which removes it.

@@ -2,6 +2,7 @@ import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import NHSRecords
+import Primitives
 import RecordModel
 
 /// All that a decision about one prescription needs, from one view.
@@ -14,6 +15,8 @@ package struct PrescriptionRead: Sendable {
     package var patient = ResolvedPatient.unknown
     /// The refusal of the message, if the prescription is held after a recovery or its ID is spent. `stored` is then nil.
     package var hold: ServiceError?
+    /// Empty unless the read took no round. The commit must then require these versions beside the Task's.
+    package fileprivate(set) var unconfirmed: [(key: Bytes, version: Revision?)] = []
     /// In microseconds.
     fileprivate var restoreTime: Int64?
 
@@ -53,6 +56,39 @@ extension PrescriptionRead {
         }
         if let message, let stored, message.patient != stored.prescription.patient {
             store.cite(stored.resource)
+        }
+    }
+
+    /// Reads for a notification or a claim without a round of EPS's base. Only an accepted commit may follow from it.
+    ///
+    /// The decision depends on the Task, the order and the holds, whose marker changes with each new one. The commit
+    /// compares all three. It cannot compare the time of a restore, or a merge into a Patient of this base.
+    ///
+    /// - Returns: nil if the message needs a round.
+    package static func local(
+        _ id: PrescriptionID, for message: PrescriptionMessage, _ store: ResourceStore
+    ) async throws -> PrescriptionRead? {
+        switch message.content {
+        case .claim: break
+        case .dispense where store.hasRemoteRegistry: break
+        default: return nil
+        }
+        guard store.canReadLocally else { return nil }
+        let now = Int64(store.now / 1_000)
+        return try await store.readLocally(hints: ReadHints(patient: message.identifiedPatient)) {
+            (view: FacadeView) throws -> PrescriptionRead? in
+            var read = try PrescriptionRead(id, for: message, isAlone: true, in: view)
+            guard view.unscreened.holdReads == nil, let stored = read.stored,
+                message.patient == stored.prescription.patient,
+                read.order != nil || !message.needsOrder,
+                !RecoveryWindow.mayAddSteps(to: stored.prescription, before: message, at: now)
+            else { return nil }
+            let marker: Revision? = try view.version(of: RecoveryHold.marker)
+            read.unconfirmed.append((key: RecoveryHold.marker, version: marker))
+            if let order = read.order?.resource {
+                read.unconfirmed.append((key: order.key, version: order.version))
+            }
+            return read
         }
     }
 

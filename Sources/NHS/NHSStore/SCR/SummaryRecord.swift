@@ -17,11 +17,13 @@ package struct SummaryRecord: Sendable {
     private let consents: SummaryConsents
     /// By NHS number.
     private var documents: [String: SealedResource] = [:]
+    /// The current number has never had a summary or a Consent. Only a read for an upload finds that out.
+    private var isUnused: Bool = false
 
     /// nil if PDS does not hold the number.
     private var patient: PatientIdentity? { subject.identity }
 
-    package init(number: String, in view: FacadeView) throws {
+    package init(number: String, forUpload: Bool = false, in view: FacadeView) throws {
         subject = try view.patient(number, withDetails: true)
         let patient: PatientIdentity? = subject.identity
         self.number = patient?.currentNumber ?? number
@@ -34,6 +36,11 @@ package struct SummaryRecord: Sendable {
             if try view.holds(on: key).reasons.contains(.erasure) {
                 throw ServiceError.held("The Summary Care Record", for: [.erasure])
             }
+        }
+        let current: String = self.number
+        guard forUpload, documents[current] == nil, consents.records[current] == nil else { return }
+        isUnused = try ["DocumentReference", "Consent"].allSatisfy {
+            try !view.hasEverExisted(SummarySubject.key($0, current))
         }
     }
 
@@ -100,12 +107,16 @@ package struct SummaryRecord: Sendable {
             at: documents[number]?.version)
         changes.require(
             SummarySubject.key("Consent", number), at: consents.records[number]?.modRevision)
+        // With a version in `meta`, the FHIR layer takes no round for the labels of a deleted version.
+        func unlabelled(_ resource: JSONValue) -> JSONValue {
+            isUnused ? resource.with("meta", ["versionId": "0"]) : resource
+        }
         try changes.put(
-            SummaryDocument.resource(for: summary, date: date, replacing: replaced),
+            unlabelled(SummaryDocument.resource(for: summary, date: date, replacing: replaced)),
             type: "DocumentReference", id: SummarySubject.resourceID(number), method: "PUT")
         if consents.records[number] == nil {
             try changes.put(
-                SummaryPermission.ask.consent(of: number, date: nil), type: "Consent",
+                unlabelled(SummaryPermission.ask.consent(of: number, date: nil)), type: "Consent",
                 id: SummarySubject.resourceID(number), method: "PUT")
         }
         return changes
