@@ -32,7 +32,7 @@ public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
 private func fuzzSignature(_ bytes: [UInt8]) {
     _ = try? XMLSignature(bytes)
     guard let order = (try? JSONParser.parse(bytes)).map(SignedOrder.init) else { return }
-    _ = try? XMLSignature(base64: order.signature().data)
+    _ = try? order.signature()
     guard let form = try? order.canonicalForm(signedAt: 0) else { return }
     let later = try? order.canonicalForm(signedAt: 86_400_000)
     precondition(form != later, "The signed form does not cover the time")

@@ -9,14 +9,14 @@ package struct SignedOrder {
     package init(_ bundle: JSONValue) { reader = MessageReader(body: bundle) }
 
     /// A second signature is refused: its time and signer would be unverified.
-    ///
-    /// - Returns: `data` is for `XMLSignature.init(base64:)`.
-    package func signature() throws(SignatureFault) -> (data: String, time: Int) {
+    package func signature() throws(SignatureFault) -> (xml: XMLSignature, time: Int) {
         let all = reader.resources("Provenance").flatMap { $0.items("signature") }
         guard all.count == 1, let data = all[0]["data"]?.string,
             let time = all[0]["when"]?.string.flatMap({ DateInterval($0, zone: .utc) })
         else { throw SignatureFault("the order must have one signature, with when and data") }
-        return (data, Int(time.lower / 1_000_000))
+        let isShort = data.utf8.count <= 2 * XMLSignature.bytesMax
+        let xml: Bytes? = isShort ? Base64.standard.decode(leniently: data) : nil
+        return (try XMLSignature(xml ?? []), Int(time.lower / 1_000_000))
     }
 
     /// Whether each item's requester has this SDS user ID, and no other.

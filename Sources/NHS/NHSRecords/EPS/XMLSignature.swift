@@ -54,12 +54,6 @@ package struct XMLSignature: Sendable {
     /// In DER, the signer's first. Never empty.
     package let certificates: [Bytes]
 
-    package init(base64 data: String) throws(SignatureFault) {
-        let isShort: Bool = data.utf8.count <= 2 * Self.bytesMax
-        let xml: Bytes? = isShort ? Base64.standard.decode(leniently: data) : nil
-        try self.init(xml ?? [])
-    }
-
     package init(_ xml: Bytes) throws(SignatureFault) {
         let limits = XMLLimits(bytesMax: Self.bytesMax, depthMax: 16, elementsMax: 200)
         guard let root = try? XMLTree.parse(xml, limits: limits), root.name.local == "Signature"

@@ -33,9 +33,8 @@ package struct SignatureVerifier {
         -> [String]
     {
         let order = SignedOrder(whole.content)
-        let (data, signed) = try order.signature()
-        let xml = try ParsedSignature(data)
-        let known: TrustedSigner? = xml.signer
+        let (xml, signed) = try order.signature()
+        let known: TrustedSigner? = TrustedSigner.known(xml.certificates)
         let certificates: [X509Certificate] =
             known?.certificates ?? xml.certificates.compactMap { X509Certificate(der: $0) }
         guard let signer = certificates.first, certificates.count == xml.certificates.count else {
@@ -46,22 +45,28 @@ package struct SignatureVerifier {
                 "the digest does not match: the order has changed since $prepare, or signature.when is not its timestamp"
             )
         }
-        if let value = xml.unverifiedValue { try check(value, of: xml, by: signer) }
+        guard signer.rsaBits >= Self.rsaBitsMin, signer.allowsSigning else {
+            throw SignatureFault("the certificate needs an RSA signing key of at least 2048 bits")
+        }
+        let info = xml.algorithm.signedInfo(digest: xml.digest)
+        guard signer.accepts(xml.value, of: info, hash: xml.algorithm.signatureHash) else {
+            throw SignatureFault(
+                "SignatureValue was not made with the certificate's key and \(xml.algorithm.rawValue)"
+            )
+        }
         guard signed <= received + Self.clockSkewSeconds else {
             throw SignatureFault("the time of signing is after the order arrived")
         }
         // The signer chooses the time of signing, so only the arrival shows that it was not back-dated.
         var chain: [X509Certificate] = []
-        var trusted: TrustedSigner? = known
         for (time, event) in [(signed, "was signed"), (received, "arrived")] {
             if let known, known.isTrusted(by: authorities, at: time) {
                 chain = known.chain
             } else {
                 do {
-                    let validated = try TrustedSigner(
-                        certificates, encoded: xml.certificates, by: authorities, at: time)
-                    chain = validated.chain
-                    trusted = validated
+                    chain = try TrustedSigner(
+                        certificates, encoded: xml.certificates, by: authorities, at: time
+                    ).chain
                 } catch {
                     throw SignatureFault(
                         "the certificate was not trusted when the order \(event) (\(error))")
@@ -69,23 +74,8 @@ package struct SignatureVerifier {
             }
             if signed <= received, !chain.contains(where: { $0.hasExpired(at: received) }) { break }
         }
-        if xml.unverifiedValue != nil, let trusted { xml.noteVerified(by: trusted) }
         return try checkRevocation(of: chain, at: max(signed, received), now: now)
             + checkOwner(of: signer, order)
-    }
-
-    private func check(_ value: [UInt8], of xml: ParsedSignature, by signer: X509Certificate)
-        throws(SignatureFault)
-    {
-        guard signer.rsaBits >= Self.rsaBitsMin, signer.allowsSigning else {
-            throw SignatureFault("the certificate needs an RSA signing key of at least 2048 bits")
-        }
-        let info = xml.algorithm.signedInfo(digest: xml.digest)
-        guard signer.accepts(value, of: info, hash: xml.algorithm.signatureHash) else {
-            throw SignatureFault(
-                "SignatureValue was not made with the certificate's key and \(xml.algorithm.rawValue)"
-            )
-        }
     }
 
     private func checkRevocation(of chain: [X509Certificate], at time: Int, now: Int)
@@ -128,6 +118,13 @@ extension SignedOrder {
         throws(SignatureFault)
         -> [UInt8]
     {
-        try algorithm.digest(of: canonicalForm(signedAt: time))
+        let form = try canonicalForm(signedAt: time)
+        do { return try algorithm.signatureHash.digest(of: form) } catch {
+            throw SignatureFault("\(error)")
+        }
     }
+}
+
+extension XMLSignature.Algorithm {
+    fileprivate var signatureHash: SignatureHash { self == .rs1 ? .sha1 : .sha256 }
 }

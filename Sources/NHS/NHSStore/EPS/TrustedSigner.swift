@@ -14,7 +14,7 @@ final class TrustedSigner: Sendable {
     /// The signer's is the first.
     let certificates: [X509Certificate]
     let chain: [X509Certificate]
-    let encoded: [[UInt8]]
+    private let encoded: [[UInt8]]
     private let authorities: TrustedAuthorities
     /// A validation at any time in it has the same result.
     private let period: Range<Int>
