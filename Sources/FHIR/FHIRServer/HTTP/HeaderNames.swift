@@ -2,68 +2,68 @@ import RPC
 import Telemetry
 
 extension MessageHeaders.Name {
-    static var accept: Self { Self(token: "Accept") }
-    static var acceptEncoding: Self { Self(token: "Accept-Encoding") }
-    static var acceptLanguage: Self { Self(token: "Accept-Language") }
-    static var acceptRanges: Self { Self(token: "Accept-Ranges") }
-    static var accessControlAllowHeaders: Self { Self(token: "Access-Control-Allow-Headers") }
-    static var accessControlAllowMethods: Self { Self(token: "Access-Control-Allow-Methods") }
-    static var accessControlAllowOrigin: Self { Self(token: "Access-Control-Allow-Origin") }
-    static var accessControlExposeHeaders: Self { Self(token: "Access-Control-Expose-Headers") }
-    static var accessControlMaxAge: Self { Self(token: "Access-Control-Max-Age") }
-    static var accessControlRequestHeaders: Self { Self(token: "Access-Control-Request-Headers") }
-    static var accessControlRequestMethod: Self { Self(token: "Access-Control-Request-Method") }
-    static var allow: Self { Self(token: "Allow") }
-    static var authorization: Self { Self(token: "Authorization") }
-    static var cacheControl: Self { Self(token: "Cache-Control") }
-    static var contentDigest: Self { Self(token: "Content-Digest") }
-    static var contentEncoding: Self { Self(token: "Content-Encoding") }
-    static var contentRange: Self { Self(token: "Content-Range") }
-    static var contentSecurityPolicy: Self { Self(token: "Content-Security-Policy") }
-    static var contentType: Self { Self(token: "Content-Type") }
-    static var date: Self { Self(token: "Date") }
-    static var forwarded: Self { Self(token: "Forwarded") }
-    static var ifMatch: Self { Self(token: "If-Match") }
-    static var ifModifiedSince: Self { Self(token: "If-Modified-Since") }
-    static var ifNoneMatch: Self { Self(token: "If-None-Match") }
-    static var ifRange: Self { Self(token: "If-Range") }
-    static var lastModified: Self { Self(token: "Last-Modified") }
-    static var location: Self { Self(token: "Location") }
-    static var origin: Self { Self(token: "Origin") }
-    static var prefer: Self { Self(token: "Prefer") }
-    static var range: Self { Self(token: "Range") }
-    static var reprDigest: Self { Self(token: "Repr-Digest") }
-    static var retryAfter: Self { Self(token: "Retry-After") }
-    static var secFetchSite: Self { Self(token: "Sec-Fetch-Site") }
-    static var trailer: Self { Self(token: "Trailer") }
-    static var userAgent: Self { Self(token: "User-Agent") }
-    static var vary: Self { Self(token: "Vary") }
-    static var warning: Self { Self(token: "Warning") }
-    static var xContentTypeOptions: Self { Self(token: "X-Content-Type-Options") }
-    static var eTag: Self { Self(token: "ETag") }
-    static var wwwAuthenticate: Self { Self(token: "WWW-Authenticate") }
-    static var traceparent: Self { Self(token: TraceContext.headerName) }
+    static let accept: Self = Self("Accept")!
+    static let acceptEncoding: Self = Self("Accept-Encoding")!
+    static let acceptLanguage: Self = Self("Accept-Language")!
+    static let acceptRanges: Self = Self("Accept-Ranges")!
+    static let accessControlAllowHeaders: Self = Self("Access-Control-Allow-Headers")!
+    static let accessControlAllowMethods: Self = Self("Access-Control-Allow-Methods")!
+    static let accessControlAllowOrigin: Self = Self("Access-Control-Allow-Origin")!
+    static let accessControlExposeHeaders: Self = Self("Access-Control-Expose-Headers")!
+    static let accessControlMaxAge: Self = Self("Access-Control-Max-Age")!
+    static let accessControlRequestHeaders: Self = Self("Access-Control-Request-Headers")!
+    static let accessControlRequestMethod: Self = Self("Access-Control-Request-Method")!
+    static let allow: Self = Self("Allow")!
+    static let authorization: Self = Self("Authorization")!
+    static let cacheControl: Self = Self("Cache-Control")!
+    static let contentDigest: Self = Self("Content-Digest")!
+    static let contentEncoding: Self = Self("Content-Encoding")!
+    static let contentRange: Self = Self("Content-Range")!
+    static let contentSecurityPolicy: Self = Self("Content-Security-Policy")!
+    static let contentType: Self = Self("Content-Type")!
+    static let date: Self = Self("Date")!
+    static let forwarded: Self = Self("Forwarded")!
+    static let ifMatch: Self = Self("If-Match")!
+    static let ifModifiedSince: Self = Self("If-Modified-Since")!
+    static let ifNoneMatch: Self = Self("If-None-Match")!
+    static let ifRange: Self = Self("If-Range")!
+    static let lastModified: Self = Self("Last-Modified")!
+    static let location: Self = Self("Location")!
+    static let origin: Self = Self("Origin")!
+    static let prefer: Self = Self("Prefer")!
+    static let range: Self = Self("Range")!
+    static let reprDigest: Self = Self("Repr-Digest")!
+    static let retryAfter: Self = Self("Retry-After")!
+    static let secFetchSite: Self = Self("Sec-Fetch-Site")!
+    static let trailer: Self = Self("Trailer")!
+    static let userAgent: Self = Self("User-Agent")!
+    static let vary: Self = Self("Vary")!
+    static let warning: Self = Self("Warning")!
+    static let xContentTypeOptions: Self = Self("X-Content-Type-Options")!
+    static let eTag: Self = Self("ETag")!
+    static let wwwAuthenticate: Self = Self("WWW-Authenticate")!
+    static let traceparent: Self = Self(TraceContext.headerName)!
 
-    static var forwardedFor: Self { Self(token: "X-Forwarded-For") }
-    static var forwardedHost: Self { Self(token: "X-Forwarded-Host") }
-    static var forwardedPort: Self { Self(token: "X-Forwarded-Port") }
-    static var forwardedPrefix: Self { Self(token: "X-Forwarded-Prefix") }
-    static var forwardedProto: Self { Self(token: "X-Forwarded-Proto") }
+    static let forwardedFor: Self = Self("X-Forwarded-For")!
+    static let forwardedHost: Self = Self("X-Forwarded-Host")!
+    static let forwardedPort: Self = Self("X-Forwarded-Port")!
+    static let forwardedPrefix: Self = Self("X-Forwarded-Prefix")!
+    static let forwardedProto: Self = Self("X-Forwarded-Proto")!
     /// FHIR R4 "RESTful API", conditional create.
-    static var ifNoneExist: Self { Self(token: "If-None-Exist") }
-    static var confirmPatient: Self { Self(token: "X-Confirm-Patient") }
-    static var mergeOverride: Self { Self(token: "X-Merge-Override") }
-    static var provenance: Self { Self(token: "X-Provenance") }
-    static var pseudonymKey: Self { Self(token: PseudonymKey.header) }
-    static var requestID: Self { Self(token: "X-Request-Id") }
-    static var correlationID: Self { Self(token: "X-Correlation-Id") }
+    static let ifNoneExist: Self = Self("If-None-Exist")!
+    static let confirmPatient: Self = Self("X-Confirm-Patient")!
+    static let mergeOverride: Self = Self("X-Merge-Override")!
+    static let provenance: Self = Self("X-Provenance")!
+    static let pseudonymKey: Self = Self(PseudonymKey.header)!
+    static let requestID: Self = Self("X-Request-Id")!
+    static let correlationID: Self = Self("X-Correlation-Id")!
     /// `Binary.securityContext` of raw content.
-    static var securityContext: Self { Self(token: "X-Security-Context") }
-    static var emergencyReason: Self { Self(token: "X-Emergency-Reason") }
-    static var sessionRole: Self { Self(token: "NHSD-Session-URID") }
-    static var endUserOrganisation: Self { Self(token: "NHSD-End-User-Organisation-ODS") }
+    static let securityContext: Self = Self("X-Security-Context")!
+    static let emergencyReason: Self = Self("X-Emergency-Reason")!
+    static let sessionRole: Self = Self("NHSD-Session-URID")!
+    static let endUserOrganisation: Self = Self("NHSD-End-User-Organisation-ODS")!
     /// On a request that the console forwards. It only takes rights away, so any client may send it.
-    static var console: Self { Self(token: "X-Spine-Console") }
+    static let console: Self = Self("X-Spine-Console")!
     /// A forwarding member passes `RequestArrival.earliest` on in it.
-    static var arrival: Self { Self(token: "Spine-Arrival") }
+    static let arrival: Self = Self("Spine-Arrival")!
 }

@@ -33,6 +33,8 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     private let decoder: RequestDecoder?
     var isStream: Bool { decoder == nil }
     let port: HTTPPort
+    /// Belongs before the decoder.
+    let meter: RequestLineMeter = RequestLineMeter()
     /// Why no request of this connection is served.
     private let refusal: String?
 
@@ -90,6 +92,7 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
             head.headers.replaceOrAdd(name: "connection", value: "close")
             part = .head(head)
         }
+        if case .end = part { meter.reset() }
         take(.part(part))
     }
 
@@ -117,7 +120,7 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         }
         if let error = error as? HTTPParserError, context.channel.isActive {
             hasParserFailed = true
-            return take(.malformed(error, requestLineBytes: decoder?.requestLineBytes ?? 0))
+            return take(.malformed(error, requestLineBytes: meter.bytes))
         }
         // TLS reports a half-close without `close_notify`, after which the client may still read.
         guard !isStream, current?.hasEnded == true else { return context.close(promise: nil) }
@@ -181,7 +184,7 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
                 let line: Int = head.uri.utf8.count
                 return refuse(exchange, .malformed(.headerOverflow, requestLineBytes: line))
             }
-            guard let refusal else { return port.serve(exchange) }
+            guard let refusal else { return port.service.serve(exchange) }
             refuse(exchange, .connectionLimit(refusal))
         case (.part(.body(let bytes)), let exchange?):
             guard !exchange.discardsBody else { return }
@@ -373,4 +376,23 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
 
     /// The client has taken a piece of a response.
     func noteProgress() { (lastActivity, unreadBytes, awaitedBytes) = (.now(), 0, 0) }
+}
+
+/// Measures a request's first line. It misses the bytes that arrive in one read with the previous request.
+final class RequestLineMeter: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    private(set) var bytes: Int = 0
+    private var isComplete: Bool = false
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if !isComplete {
+            let buffer: ByteBuffer = unwrapInboundIn(data)
+            let end: Int? = buffer.withUnsafeReadableBytes { $0.firstIndex(of: 0x0A) }
+            (bytes, isComplete) = (bytes + (end ?? buffer.readableBytes), end != nil)
+        }
+        context.fireChannelRead(data)
+    }
+
+    func reset() { (bytes, isComplete) = (0, false) }
 }

@@ -17,8 +17,6 @@ final class HTTPPort: Sendable {
     private static let frameBytesMax: Int = 16 << 10
 
     let service: any HTTPService
-    /// Calls `service` without copying it.
-    let serve: @Sendable (ServerExchange) -> Void
     let memory: MemoryBudget
     let idleTimeout: TimeAmount
     /// Between requests. A proxy must be the first to close, or its next request may meet a closed socket.
@@ -35,7 +33,6 @@ final class HTTPPort: Sendable {
     ) {
         let options: HTTPServiceOptions = service.options
         (self.service, self.memory, self.isShuttingDown) = (service, memory, isShuttingDown)
-        serve = { service.serve($0) }
         (idleTimeout, lingerTime) = (options.idleTimeout.timeAmount, options.lingerTime.timeAmount)
         (isOnlyService, headLimits) = (options.isOnlyService, options.headLimits)
     }
@@ -50,7 +47,10 @@ final class HTTPPort: Sendable {
         let decoder = RequestDecoder(limits)
         let connection = HTTPConnection(
             self, on: channel, certificateName: certificateName, refusal: refusal, decoder: decoder)
-        try channel.pipeline.syncOperations.addHandlers(decoder, connection)
+        // The decoder keeps an unfinished field, and everything that follows CONNECT.
+        let decoding = ByteToMessageHandler(
+            decoder, maximumBufferSize: 2 * limits.maxHeaderFieldSize)
+        try channel.pipeline.syncOperations.addHandlers(connection.meter, decoding, connection)
     }
 
     /// For an HTTP/2 request. The decoder of HTTP/1.x applies the limits itself.

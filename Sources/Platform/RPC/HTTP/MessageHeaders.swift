@@ -1,29 +1,29 @@
 /// The header fields of an HTTP request or response, in order (RFC 9110 §5).
 ///
-/// A request is asked for dozens of fields that it lacks, so a lookup compares the lengths of the names first.
+/// A request is asked for dozens of fields that it lacks, so a lookup compares a hash of the name first.
 /// No value contains a line break, so none can add a field to a response.
 package struct MessageHeaders: Equatable, Sendable {
     /// Compared without regard to case.
     package struct Name: Equatable, Sendable {
         /// As it was written.
         package let text: String
-        fileprivate let count: Int
+        fileprivate let hash: UInt32
 
         /// nil unless the text is a token.
         package init?(_ text: String) {
-            guard Self.isToken(text: text) else { return nil }
-            self.init(token: text)
-        }
-
-        /// For a literal. This costs less than reading a static constant, which is initialised lazily.
-        package init(token text: String) {
-            assert(Self.isToken(text: text), "\(text) is not a token")
-            self.text = text
-            count = text.utf8.count
+            var (text, hash, isToken): (String, UInt32, Bool) = (text, 0, !text.isEmpty)
+            text.withUTF8 { bytes in
+                for byte in bytes {
+                    isToken = isToken && Self.isToken(byte)
+                    hash = hash &* 33 &+ UInt32(byte | 0x20)
+                }
+            }
+            guard isToken else { return nil }
+            (self.text, self.hash) = (text, hash)
         }
 
         package static func == (a: Name, b: Name) -> Bool {
-            a.count == b.count && a.starts(with: b)
+            a.hash == b.hash && a.text.utf8.count == b.text.utf8.count && a.starts(with: b)
         }
 
         package func starts(with prefix: Name) -> Bool {
@@ -37,11 +37,6 @@ package struct MessageHeaders: Equatable, Sendable {
         }
 
         private static func lower(_ byte: UInt8) -> UInt8 { byte &- 0x41 < 26 ? byte | 0x20 : byte }
-
-        private static func isToken(text: String) -> Bool {
-            var text: String = text
-            return text.withUTF8 { bytes in !bytes.isEmpty && bytes.allSatisfy { isToken($0) } }
-        }
 
         /// The bits stand for the characters of RFC 9110 §5.6.2.
         private static func isToken(_ byte: UInt8) -> Bool {
@@ -101,7 +96,7 @@ package struct MessageHeaders: Equatable, Sendable {
         fields.withUnsafeBufferPointer { fields in
             var at: Int = start
             while at < fields.count {
-                if fields[at].name.count == name.count, fields[at].name == name { return at }
+                if fields[at].name.hash == name.hash, fields[at].name == name { return at }
                 at += 1
             }
             return nil
@@ -123,9 +118,9 @@ package struct MessageHeaders: Equatable, Sendable {
 }
 
 extension MessageHeaders.Name {
-    package static var connection: Self { Self(token: "Connection") }
-    package static var contentLength: Self { Self(token: "Content-Length") }
-    package static var expect: Self { Self(token: "Expect") }
-    package static var host: Self { Self(token: "Host") }
-    package static var transferEncoding: Self { Self(token: "Transfer-Encoding") }
+    package static let connection: Self = Self("Connection")!
+    package static let contentLength: Self = Self("Content-Length")!
+    package static let expect: Self = Self("Expect")!
+    package static let host: Self = Self("Host")!
+    package static let transferEncoding: Self = Self("Transfer-Encoding")!
 }
