@@ -1,6 +1,8 @@
 import FHIRValidation
 import JSON
 import Primitives
+import RecordModel
+import RecordStore
 import Testing
 
 @testable import FHIRSearch
@@ -91,6 +93,31 @@ import Testing
                 #expect(try view.patientRecords.otherPatients(withNumber: number) == expected)
                 #expect(try view.patientRecords.isUnshared(number) == expected.isEmpty)
             }
+        }
+    }
+
+    /// A page of a query would end before the second Patient.
+    @Test func aVeryLargePatientWithTheSameNumberIsNoticed() async throws {
+        try await withFHIR { fhir in
+            guard fhir.partitions == nil else { return }
+            let number: String = "9990000018"
+            try await fhir.store(
+                "Patient/\(number) 'identifier':[{'system':'\(NHSNumber.system)','value':'\(number)'}]"
+            )
+            func isUnshared() throws -> Bool {
+                let view = try SearchView(fhir.service.reader())
+                defer { withExtendedLifetime(view) {} }
+                return try view.patientRecords.isUnshared(number)
+            }
+            let before: Bool = try isUnshared()
+            // Nothing parses the value.
+            let value = Bytes(repeating: 0x20, count: QueryLimits().bytesMax)
+            let put = PutRequest(
+                key: Bytes("Patient/ben".utf8), value: value, terms: [RecordTerms.nhsNumber(number)]
+            )
+            _ = try fhir.service.apply(TxnRequest(success: [.put(put)]))
+            let after: Bool = try isUnshared()
+            #expect(before && !after)
         }
     }
 
