@@ -12,11 +12,11 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(ROOT / folder) for folder in ("Cluster", "Tests/Process")]
-from lib import flames, processes  # noqa: E402
-from suites import national, spine_people  # noqa: E402
-from suites.national_cluster import NationalCluster  # noqa: E402
-from suites.national_phases import Subject  # noqa: E402
-from suites.national_requests import National  # noqa: E402
+from lib import flames, processes
+from suites import national, spine_people
+from suites.national_cluster import NationalCluster
+from suites.national_phases import Subject
+from suites.national_requests import National
 
 PATIENTS, RATE, SECONDS = 5_000, 300, 30
 # A second. Fewer would miss the short functions, and each of those would keep a page of its own in use.

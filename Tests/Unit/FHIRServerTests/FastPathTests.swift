@@ -203,7 +203,7 @@ private final class Count: Sendable {
     let value = Atomic<Int>(0)
 }
 
-/// Counts the responses that a facade gives as text, without a tree.
+/// Counts the patients that a facade gives as text, without a tree. A searchset is always text.
 private struct WatchedFacade: FHIRFacade {
     let inner: any FHIRFacade
     let spliced: Count
@@ -222,7 +222,7 @@ private struct WatchedFacade: FHIRFacade {
             let handler: FacadeOperation.Handler = try prepare()
             return { store, body in
                 let response: FacadeResponse = try await handler(store, body)
-                if request.path.first == "Patient",
+                if request.path.first == "Patient", request.path.count == 2,
                     Mirror(reflecting: response).descendant("content", "text") != nil
                 {
                     spliced.value.add(1, ordering: .relaxed)

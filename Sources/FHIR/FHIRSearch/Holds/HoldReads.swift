@@ -16,7 +16,7 @@ package final class HoldReads {
 
     /// - Parameter isOptimistic: disregards a settled marker. The view must then run again if it `hasMetReview`.
     static func of(_ view: SearchView, isOptimistic: Bool) throws -> HoldReads? {
-        if view.state == nil, view.partitions == nil, view.readsAppliedState,
+        if view.state == nil, view.traits.isAllLocal, view.readsAppliedState,
             try view.recall(.hasNoHoldMarker, or: { try view.memo?.holdMarker(view.reader) == nil })
         {
             return nil

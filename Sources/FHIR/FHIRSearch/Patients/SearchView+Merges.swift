@@ -28,7 +28,7 @@ extension SearchView {
 
     /// As `RecordReader.hasNoVersions`, for the whole base.
     private func hasNoVersions(under prefix: Bytes, _ fact: StateMemo.Fact) throws -> Bool {
-        guard partitions == nil, state == nil else { return false }
+        guard traits.isAllLocal, state == nil else { return false }
         return try recall(fact) { try ownReader?.hasNoVersions(under: prefix) ?? false }
     }
 

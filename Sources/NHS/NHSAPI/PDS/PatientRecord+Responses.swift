@@ -13,18 +13,23 @@ import RecordModel
 extension PatientRecord {
     /// The response to a read.
     func response(_ store: ResourceStore) -> FacadeResponse {
-        FacadeResponse(200, text: text(for: .retrieval, store), headers: Self.headers(version))
+        guard let text = spliced(for: .retrieval, store) else {
+            return FacadeResponse(
+                200, view(of: resource, version: version, store), headers: Self.headers(version))
+        }
+        return FacadeResponse(200, text: text, headers: Self.headers(version))
     }
 
-    /// PDS's view of the record, as compact JSON. Only an unrestricted patient's is copied from the stored text.
+    /// PDS's view of the record, as compact JSON.
     func text(for detail: PatientView.Detail, _ store: ResourceStore) -> Bytes {
-        if let stored = store.discloseText(of: resource, about: patient),
-            let spliced = PatientView.text(
-                ofUnrestricted: stored, version: version.rawValue, for: detail)
-        {
-            return spliced
-        }
-        return view(of: resource, version: version, for: detail, store).serialized()
+        spliced(for: detail, store)
+            ?? view(of: resource, version: version, for: detail, store).serialized()
+    }
+
+    /// Only an unrestricted patient's view is copied from the stored text.
+    private func spliced(for detail: PatientView.Detail, _ store: ResourceStore) -> Bytes? {
+        guard let stored = store.discloseText(of: resource, about: patient) else { return nil }
+        return PatientView.text(ofUnrestricted: stored, version: version.rawValue, for: detail)
     }
 
     /// PDS's view of a version of one of the patient's records.

@@ -62,7 +62,10 @@ import Testing
                     $0 != reply.body && $0["resourceType"] != nil
                 }
                 let types = documents.compactMap { $0["resourceType"]?.string }.sorted()
-                #expect(types.filter { $0 != "Patient" } == ["Bundle", "Parameters", "Task"])
+                // Only a partitioned base's audit entry reads the Task's new version back.
+                #expect(
+                    types.filter { $0 != "Patient" } == ["Bundle", "Parameters", "Task"]
+                        + (isAudited && layout == .partitioned ? ["Task"] : []))
                 // An identity needs only the Patient's index.
                 #expect(types.count { $0 == "Patient" } <= (layout == .shared ? 0 : 1))
                 #expect(Set(documents.map { $0.serialized() }).count == documents.count)
