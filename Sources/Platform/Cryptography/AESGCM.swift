@@ -27,11 +27,8 @@ package final class AESGCM: Sendable {
     package func seal(
         _ text: Bytes, counter: UInt32, associated: Bytes = [], prefix: Bytes = []
     ) throws(CryptoError) -> Bytes {
-        // `Bytes(repeating:count:)` would look up its type's metadata at each call.
-        var output = Bytes()
-        output.reserveCapacity(prefix.count + text.count + Self.tagBytes)
-        output.append(contentsOf: prefix)
-        output.append(contentsOf: repeatElement(0, count: text.count + Self.tagBytes))
+        var output = Bytes(repeating: 0, count: prefix.count + text.count + Self.tagBytes)
+        output.replaceSubrange(..<prefix.count, with: prefix)
         let isSealed = lock.withLock { _ in
             output.withUnsafeMutableBufferPointer { buffer in
                 guard let start = buffer.baseAddress?.advanced(by: prefix.count) else {
