@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -54,3 +55,14 @@ ssize_t pread(int file, void *buffer, size_t count, off_t offset) {
 }
 
 ssize_t pread64(int file, void *buffer, size_t count, off64_t offset) { return pread(file, buffer, count, offset); }
+
+// Such a disk has nothing in the kernel's cache, so a read that may not wait fails.
+ssize_t preadv2(int file, const struct iovec *buffers, int count, off_t offset, int flags) {
+    if (!shared || !(flags & RWF_NOWAIT) || !is_table(file)) return syscall(SYS_preadv2, file, buffers, count, offset, 0, flags);
+    errno = EAGAIN;
+    return -1;
+}
+
+ssize_t preadv64v2(int file, const struct iovec *buffers, int count, off64_t offset, int flags) {
+    return preadv2(file, buffers, count, offset, flags);
+}
