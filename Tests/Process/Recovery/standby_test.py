@@ -409,7 +409,7 @@ def test_an_interrupted_switchover_can_be_given_up(site):
     pair.follow()
     # The primary stops, and then waits for a last write that never reaches the repository which the standby follows.
     hidden = site.path("hidden")
-    shutil.copytree(pair.repository, hidden)
+    shutil.copytree(pair.repository, hidden, ignore=shutil.ignore_patterns(".partial-*"))
     pair.standby.ok("standby", "follow", hidden, *pair.following[3:], "--once")
     old.ok("put", "a", "1")
     contexts = {"SPINE_CONFIG": str(site.path("contexts"))}

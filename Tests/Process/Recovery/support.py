@@ -32,7 +32,7 @@ class Site:
         return self.clusters.serving(nodes=nodes, **options)
 
     def copy(self, repository):
-        return Path(shutil.copytree(repository, self.path("copy")))
+        return Path(shutil.copytree(repository, self.path("copy"), ignore=shutil.ignore_patterns(".partial-*")))
 
     @contextmanager
     def restored(self, source, *words, nodes=1, ctl=None, **options):

@@ -128,7 +128,7 @@ def test_members_write_their_own_chains(folder, clusters):
         assert "audit_" not in site.offline.ok("backup", "verify", site.repository, "--identity", site.identity).stdout
     with check("a chain that is missing from the copy is named"):
         damaged = folder / "damaged"
-        shutil.copytree(site.repository / "audit", damaged / "audit")
+        shutil.copytree(site.repository / "audit", damaged / "audit", ignore=shutil.ignore_patterns(".partial-*"))
         for file in (damaged / "audit").glob(f"*_{found[0]['member']}.*"):
             file.unlink()
         result = site.offline.run("audit", "verify", "--repository", damaged, "--identity", site.identity, code=1)

@@ -191,7 +191,7 @@ def test_the_log_is_copied_to_the_repository_and_trimmed(site):
     def verify(damage):
         copy = site.folder / "copy"
         shutil.rmtree(copy, ignore_errors=True)
-        shutil.copytree(site.repository / "audit", copy / "audit")
+        shutil.copytree(site.repository / "audit", copy / "audit", ignore=shutil.ignore_patterns(".partial-*"))
         damage(sorted((copy / "audit").glob("*.age")))
         result = site.offline.run("audit", "verify", "--repository", copy, "--identity", site.identity, "--signer", status["signer"],
                                   "--checkpoint", status["checkpoint"])
