@@ -359,15 +359,16 @@ import Testing
         #expect(byLease > 500 && elections >= 12, "\(byLease) reads, \(elections) elections")
     }
 
-    @Test func beyondTheBoundTheTestSeesAStaleRead() {
-        var stale = 0
-        for seed in 0..<6 {
-            var run = Drifting(seed: UInt64(seed), driftPPM: 600_000)
+    /// Any change of the messages changes which seeds show it, so the test looks for one.
+    @Test func beyondTheBoundTheTestSeesAStaleRead() throws {
+        func violations(seed: UInt64, driftPPM: UInt64) -> [String] {
+            var run = Drifting(seed: seed, driftPPM: driftPPM)
             run.run(steps: 2_000)
-            if run.cluster.checker.violations.contains(where: { $0.hasPrefix("read ") }) {
-                stale += 1
-            }
+            return run.cluster.checker.violations
         }
-        #expect(stale > 0)
+        let stale = (0..<60 as Range<UInt64>).first { seed in
+            violations(seed: seed, driftPPM: 600_000).contains { $0.hasPrefix("read ") }
+        }
+        #expect(violations(seed: try #require(stale), driftPPM: 10_000) == [])
     }
 }

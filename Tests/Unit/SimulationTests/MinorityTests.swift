@@ -44,7 +44,8 @@ import Testing
             return chance.below(4) == 0 && (chance.below(4) == 0) == areAllSlow
         }
         let faults = FaultSet([.slowDisk])
-        return seeds.prefix(5).lazy.map {
+        // A sabotage shows only where the slow node happens to lead, and any change of the messages moves those seeds.
+        return seeds.prefix(sabotage == nil ? 5 : 20).lazy.map {
             Simulation.run(
                 SimulationOptions(seed: $0, faults: faults, cycles: 1, sabotage: sabotage))
         }
